@@ -1,26 +1,34 @@
-"""The API group storage.skiff.dev: the cluster's backup schedule, its backups, and transfers of volumes.
+"""The API group storage.skiff.dev: the cluster's backup schedules, its backups, and transfers of volumes.
 
 A controller or a command creates an operation, and one control-plane node claims and coordinates it.
 Only administrators have access. The CRDs are generated from these types, and `kubectl explain` shows the `#:` comments.
 """
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from datetime import UTC
 from enum import StrEnum
 from typing import Annotated, ClassVar, Literal, TypeVar
 
 import msgspec
 
-from apimachinery import Obj
+from apimachinery import Obj, timestamps
 from contracts.local_path_volumes import VOLUME_NAME
 from contracts.volume_records import JsonStruct
+from kinds.batch import cron
 from kubeclient.views import Meta
 
 GROUP, VERSION = "storage.skiff.dev", "v1alpha1"
 SCHEDULES = f"/apis/{GROUP}/{VERSION}/clusterbackupschedules"
 BACKUPS = f"/apis/{GROUP}/{VERSION}/clusterbackups"
 TRANSFERS = f"/apis/{GROUP}/{VERSION}/volumetransfers"
-#: A cluster has one schedule.
+#: The schedule that commands and ClusterBackups use unless they name another.
 SCHEDULE_NAME = "default"
+DEFAULT_INTERVAL_SECONDS = 86_400
+#: On a schedule: the UIDs of the Nodes that an earlier version gave the storage credentials, and that still need them.
+SHARED_WITH_ANNOTATION = f"{GROUP}/credentials-shared-with"
+#: On a schedule: the names of the workers that have had access to its storage, until its owner has withdrawn that.
+WITHDRAW_ANNOTATION = f"{GROUP}/withdraw-access"
 #: Keeps a running operation that is deleted until it has been rolled back.
 FINALIZER = f"{GROUP}/coordinator"
 #: Marks the operations that the controller has created.
@@ -83,7 +91,7 @@ class NodeStatus(JsonStruct, frozen=True):
 
     #: The name of the Node.
     name: str
-    #: The ID of its backup in the repository.
+    #: The ID of the last restic snapshot of its part.
     snapshot: str = ""
     #: What its backup lacks.
     problems: tuple[str, ...] = ()
@@ -111,6 +119,18 @@ class OperationStatus(JsonStruct, frozen=True):
     volumes: tuple[VolumeStatus, ...] = ()
     #: For a backup: the result for each node.
     nodes: tuple[NodeStatus, ...] = ()
+    #: For a backup: the ID of the manifest that it has written or verified.
+    backup: str = ""
+    #: For a backup: the location of its repository.
+    repository: str = ""
+    #: For a backup: the nodes that are still uploading, while other backups may go on without them.
+    lateNodes: tuple[str, ...] = ()
+    #: For a backup: what is wrong with its repository.
+    problems: tuple[str, ...] = ()
+    #: For a backup: what its repository's owner should know, such as that backups are about to expire.
+    warnings: tuple[str, ...] = ()
+    #: For a scheduled backup: the generation of the schedule to which the warnings apply.
+    scheduleGeneration: int = 0
 
 
 class Operation(JsonStruct, frozen=True, kw_only=True):
@@ -128,31 +148,65 @@ class Operation(JsonStruct, frozen=True, kw_only=True):
         return AUTOMATIC_LABEL in self.metadata.labels
 
 
-class ScheduleSpec(JsonStruct, frozen=True):
-    """Where and how often all nodes are backed up. The password and the storage credentials stay on the nodes."""
+class ScheduleSpec(JsonStruct, frozen=True, kw_only=True):
+    """Where and when all nodes are backed up. The password and storage credentials stay on the control-plane nodes."""
 
     #: The location of the restic repository.
     repository: str
-    #: The time between two backups.
-    intervalSeconds: Annotated[int, msgspec.Meta(ge=MIN_BACKUP_INTERVAL_SECONDS)]
+    #: The time between two backups, unless there is a cron expression. A day by default.
+    intervalSeconds: Annotated[int, msgspec.Meta(ge=MIN_BACKUP_INTERVAL_SECONDS)] | None = None
+    #: When backups start, as in a CronJob. One that was missed starts as soon as possible.
+    cron: str = ""
+    #: The time zone of the cron expression, such as Europe/Berlin. UTC by default.
+    timeZone: str = ""
     #: How many of the last backups are kept.
     keep: Annotated[int, msgspec.Meta(ge=1)]
-    #: For how many days one more backup each is kept.
+    #: For how many days the last backup of each is kept as well. Days are in UTC.
     keepDaily: _Count = 0
-    #: For how many weeks one more backup each is kept.
+    #: For how many weeks the last backup of each is kept as well.
     keepWeekly: _Count = 0
-    #: For how many months one more backup each is kept.
+    #: For how many months the last backup of each is kept as well.
     keepMonthly: _Count = 0
-    #: When the credentials were set, in milliseconds since the epoch. Later ones replace earlier ones.
+    #: If false, nothing is ever removed, as for storage that forbids deletion. True by default.
+    expire: bool = True
+    #: The time between two test restores of the newest backup. By default there are none.
+    verifyIntervalSeconds: _Count = 0
+    #: When a command last changed the schedule, in milliseconds since the epoch.
+    #: Later credentials replace earlier ones.
     credentialsRevision: _Count = 0
-    #: Whether workers get the credentials of the storage.
+    #: Only for control-plane nodes that have not been upgraded yet.
     shareStorageCredentials: bool = False
     #: Whether no scheduled backup starts.
     suspend: bool = False
 
+    def next_cron_time(self, after: float) -> float:
+        """Returns the next time of the cron expression, in seconds since the epoch. Raises ValueError."""
+        import zoneinfo  # imported lazily: few processes need it
+
+        if "TZ=" in self.cron:
+            raise ValueError("the time zone is a separate setting")
+        try:
+            zone = UTC if self.timeZone in ("", "UTC") else zoneinfo.ZoneInfo(self.timeZone)
+        except (zoneinfo.ZoneInfoNotFoundError, OSError):
+            raise ValueError(f"unknown time zone {self.timeZone}") from None
+        if (time := cron.parse(self.cron).next(after, zone)) is None:
+            raise ValueError(f"{self.cron} never occurs")
+        return time
+
+    def next_time(self, last: float) -> float:
+        """Returns when the backup after one at `last` is due. An invalid cron expression must not end the backups."""
+        with suppress(ValueError):
+            return max(self.next_cron_time(last), last + MIN_BACKUP_INTERVAL_SECONDS)
+        return last + (self.intervalSeconds or DEFAULT_INTERVAL_SECONDS)
+
+    def period(self, now: float) -> float:
+        """Returns the seconds between the next two backups."""
+        following = self.next_time(now)
+        return self.next_time(following) - following
+
 
 class ClusterBackupSchedule(JsonStruct, frozen=True):
-    """The schedule of backups to a restic repository, which `skiff backup schedule set` creates."""
+    """A schedule of backups to a restic repository, which `skiff backup schedule set` creates."""
 
     collection: ClassVar[str] = SCHEDULES
     metadata: Meta
@@ -161,20 +215,32 @@ class ClusterBackupSchedule(JsonStruct, frozen=True):
 
 
 class BackupSpec(JsonStruct, frozen=True):
-    """The nodes to back up; all by default. With verify, each instead restores its last backup to scratch space."""
+    """By default, a manual backup of all nodes to the repository of the schedule named default."""
 
-    #: The nodes to back up; all by default.
+    #: Nodes that a backup has missed. They go first, and the others only follow if one of them succeeds.
     nodes: tuple[str, ...] = ()
-    #: Whether each node instead restores its last backup to scratch space.
+    #: Whether the newest backup is instead restored to scratch space as a test.
     verify: bool = False
+    #: The schedule whose repository is used. It is empty if a command has named a repository instead.
+    schedule: str = SCHEDULE_NAME
+    #: Whether it counts as one of the schedule's backups, which expire and make others expire.
+    scheduled: bool = False
 
 
 class ClusterBackup(Operation, frozen=True, kw_only=True):
-    """One backup to the schedule's repository. Deleting this object deletes no data."""
+    """A request to make or verify one backup. Deleting this object deletes no data."""
 
     collection: ClassVar[str] = BACKUPS
     #: What to back up. It is immutable.
     spec: BackupSpec = BackupSpec()
+
+    @property
+    def is_scheduled(self) -> bool:
+        return self.spec.scheduled or self.is_automatic
+
+    @property
+    def created(self) -> float:
+        return timestamps.parse_or(self.metadata.creationTimestamp, 0.0)
 
 
 class TransferVolume(JsonStruct, frozen=True):
@@ -228,12 +294,12 @@ class VolumeTransfer(Operation, frozen=True, kw_only=True):
     spec: TransferSpec
 
 
-#: In the order in which their CRDs are installed.
+#: Those that the controller watches, in the order in which their CRDs are installed.
 KINDS = ClusterBackupSchedule, ClusterBackup, VolumeTransfer
 AnyOperation = TypeVar("AnyOperation", bound=Operation)
 
 
-def manifest(kind: type[Operation | ClusterBackupSchedule], spec: JsonStruct, **metadata: object) -> Obj:
+def manifest(kind: type[JsonStruct], spec: JsonStruct, **metadata: object) -> Obj:
     """Returns a new API object."""
     body = msgspec.json.decode(msgspec.json.encode(spec))
     return {"apiVersion": f"{GROUP}/{VERSION}", "kind": kind.__name__, "metadata": metadata, "spec": body}
@@ -243,9 +309,21 @@ def oldest_first(operations: Iterable[AnyOperation]) -> list[AnyOperation]:
     return sorted(operations, key=lambda obj: (obj.metadata.creationTimestamp or "", obj.status.completionTime))
 
 
+def runs_of(schedule: ClusterBackupSchedule, backups: Iterable[ClusterBackup], now: float) -> list[ClusterBackup]:
+    """Returns a schedule's backups and verifications, except finished ones of another repository or a wrong clock."""
+    latest = now + schedule.spec.period(now)
+    return [
+        backup
+        for backup in backups
+        if backup.spec.schedule == schedule.metadata.name
+        if not backup.status.phase.is_final
+        or (backup.created <= latest and backup.status.repository in ("", schedule.spec.repository))
+    ]
+
+
 def current_cycle(backups: Sequence[ClusterBackup]) -> list[ClusterBackup]:
-    """Returns the last finished backup of all nodes, and the later ones of single nodes. Both are oldest first."""
-    finished = [backup for backup in backups if backup.status.phase.is_final and not backup.spec.verify]
+    """Returns the last regular backup that has a result, and its later repetitions. Both are oldest first."""
+    finished = [b for b in backups if (b.status.phase.is_final or b.status.backup) and not b.spec.verify]
     full = [index for index, backup in enumerate(finished) if not backup.spec.nodes]
     return finished[full[-1] :] if full else []
 

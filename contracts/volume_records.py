@@ -86,6 +86,8 @@ class Replica(JsonStruct, frozen=True):
     group: tuple[str, ...] = ()
     #: The attributes or special files that its node could not store, in that node's words; "" if it is complete.
     gaps: str = ""
+    #: The sequence of the volume's last backup before this replica was begun.
+    afterBackup: int = 0
 
 
 class LastBackup(JsonStruct, frozen=True):
@@ -96,6 +98,8 @@ class LastBackup(JsonStruct, frozen=True):
     goodTime: float = 0.0
     #: When a backup was last restored to scratch space; 0 if never.
     verifiedTime: float = 0.0
+    #: That of its manifest.
+    sequence: int = 0
 
 
 class Repair(JsonStruct, frozen=True):
@@ -117,7 +121,7 @@ class VolumeRecord(JsonStruct, frozen=True):
     generation: Generation = 0
     #: What the current node has to promote to this generation: a `Copy`, an entry of its trash, or LIVE.
     origin: str = ""
-    #: The nodes of recent earlier generations. A worker's backup is trusted only for the generations that it had.
+    #: The nodes of recent earlier generations. They may still have copies of it.
     history: Mapping[int, str] = {}
     #: NAME/UID/ATTEMPT of the VolumeTransfer that has locked the volume.
     transfer: str = ""
@@ -136,6 +140,8 @@ class VolumeRecord(JsonStruct, frozen=True):
     repair: Repair | None = None
     #: The ID of the last `Repair` that was released, which its node reports for a little longer.
     releasedId: RepairId = ""
+    #: Whether its owner has ever chosen its data, by a restore or from its copies.
+    chosen: bool = False
 
     @classmethod
     def parse(cls, annotations: Mapping[str, str] | None) -> "VolumeRecord":

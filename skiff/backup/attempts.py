@@ -15,7 +15,7 @@ from component_base.durability import make_directories, write_private
 from component_base.file_locks import file_lock
 from skiff.node.config.settings import Layout
 
-Schedule = Literal["files", "repository", "verification", "configuration"]
+Schedule = Literal["files", "configuration"]
 INTERRUPTED = "it was interrupted by a signal, a lack of memory or a shutdown"
 
 

@@ -1,12 +1,11 @@
-"""The backups in a restic repository, and the choice among them. Pure.
+"""One node's part of a backup, as that node describes it. Pure.
 
-Each node writes its own backups. One has a restic snapshot of each volume, and another if changes were captured.
-Its last snapshot has cluster.tar and an OCI layout of images, and describes the others in its tags.
-The backup exists once that one does.
+A part has a restic snapshot of each volume, and another if changes were captured. Its last snapshot has cluster.tar and
+an OCI layout of images, and describes the others in its tags. Those count only where there is no manifest.
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from enum import StrEnum
 from typing import Annotated, Any
@@ -15,17 +14,11 @@ import msgspec
 
 from contracts.local_path_volumes import VOLUME_NAME
 from contracts.volume_records import Generation
-from kinds.parts import ages
-from skiff.errors import CommandError
 
 NODE_TAG, VOLUME_TAG = "skiff-node", "skiff-volume"
-#: Marks the one snapshot in which earlier versions stored all volumes. They remove those that they do not know.
-VOLUMES_TAG = "skiff-volumes"
-#: The defect of a backup that was written while the repository could not be checked or repaired.
-UNCHECKED = "repository-check-failed"
+#: Its value identifies the ClusterBackup that has made a snapshot.
+RUN_TAG = "skiff-run"
 CLUSTER_FILE, IMAGES = "cluster.tar", "images"
-#: Another node's backup counts as current for 1.5 times its interval, or for this many seconds if it has no schedule.
-CURRENT_SECONDS = 86_400.0
 _SECONDS = r"[0-9]{1,11}(\.[0-9]+)?"
 #: The required tags and their values. Other hosts write them too, and `volumes` becomes an argument of restic.
 _TAGS = {NODE_TAG: "", "cluster": ".*", "time": _SECONDS, "interval": _SECONDS, "volumes": "[0-9a-f]*"}
@@ -66,6 +59,8 @@ class VolumeBackup(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     #: Without and with the holes of sparse files; 0 if unknown.
     allocated_bytes: _Bytes = 0
     apparent_bytes: _Bytes = 0
+    #: The last entry of the node's trash that had this volume as a deleted one.
+    trashed: Annotated[str, msgspec.Meta(pattern=r"\A([0-9]{1,11}\.deleted\.[-a-z0-9]{1,63})?\Z")] = ""
 
     def __str__(self) -> str:
         return (self.flaw or self.consistency.value) + (
@@ -97,9 +92,7 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
     #: When it began, in seconds since the epoch.
     time: float
     has_datastore: bool = False
-    #: Seconds between scheduled backups; 0 for a manual one, which never expires.
-    interval: float = 0.0
-    #: Only in backups of earlier versions; see VOLUMES_TAG.
+    #: The one snapshot in which early versions stored all volumes.
     volumes_snapshot: str = ""
     #: Volume name -> NAMESPACE/PVC.
     volumes: Mapping[str, str] = {}
@@ -115,7 +108,6 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
             f"incarnation={self.incarnation}",
             f"time={self.time}",
             "interval=0",  # after a downgrade, earlier versions must neither expire it nor let it displace others
-            f"every={self.interval}",
             f"volumes={self.volumes_snapshot}",
             *(["datastore"] if self.has_datastore else []),
             *(f"{volume}={claim}" for volume, claim in self.volumes.items()),
@@ -145,8 +137,6 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
     for snapshot in snapshots:
         pairs = [tag.partition("=")[::2] for tag in snapshot.get("tags") or ()]
         tags = dict(pairs)
-        if "every" in tags:
-            tags["interval"] = tags["every"]
         if all(name in tags and re.fullmatch(pattern, tags[name]) for name, pattern in _TAGS.items()):
             backup = NodeBackup(
                 id=snapshot["id"],
@@ -155,7 +145,6 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
                 incarnation=tags.get("incarnation", ""),
                 time=float(tags["time"]),
                 has_datastore="datastore" in tags,
-                interval=float(tags["interval"]),
                 volumes_snapshot=tags["volumes"],
                 volumes={name: value for name, value in pairs if VOLUME_NAME.fullmatch(name)},
                 stored=_parse_volumes(tags),
@@ -176,61 +165,3 @@ def _parse_volumes(tags: Mapping[str, str]) -> dict[str, VolumeBackup]:
         with suppress(msgspec.ValidationError):
             volumes[name] = msgspec.convert(values, VolumeBackup, strict=False)
     return volumes
-
-
-def find_backup_by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
-    """Returns the backup that --snapshot names. Raises CommandError."""
-    found = [backup for backup in backups if backup.id.startswith(prefix)]
-    if len(found) != 1:
-        raise CommandError(
-            f"--snapshot: {len(found)} backups match {prefix!r}; `skiff backup list --repository ...` shows them. "
-            "For a worker's volumes, pass a control-plane node's backup of the same time"
-        )
-    return found[0]
-
-
-def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
-    """Returns the newest backup, preferring those made by `node`.
-
-    Raises CommandError if there is none or the choice is ambiguous.
-    """
-    candidates = [backup for backup in backups if backup.node == node] or backups
-    hint = "choose one with --snapshot; `skiff backup list --repository ...` shows them"
-    if not candidates:
-        raise CommandError(f"the repository has no backup for node {node}; {hint}")
-    if len({(backup.cluster_id, backup.node) for backup in candidates}) > 1:
-        raise CommandError(f"the repository has backups of several clusters or nodes; {hint}")
-    last = candidates[-1]
-    if any(backup.defects < last.defects - {UNCHECKED} for backup in candidates):
-        defects = ", ".join(sorted(last.defects))
-        raise CommandError(f"the newest backup, {last.id[:8]}, is worse than an older one ({defects}); {hint}")
-    return last
-
-
-def check_not_outdated(chosen: NodeBackup, backups: Sequence[NodeBackup]) -> None:
-    """Raises CommandError if another node has saved the same cluster's datastore much later."""
-    last = [backup for backup in backups if backup.has_datastore and backup.cluster_id == chosen.cluster_id][-1]
-    if last.time - chosen.time > (1.5 * chosen.interval or CURRENT_SECONDS):
-        raise CommandError(
-            f"the newest backup of node {chosen.node}, {chosen.id[:8]}, is "
-            f"{ages.human_duration(last.time - chosen.time)} older than backup {last.id[:8]} of node {last.node}; "
-            "choose one with --snapshot"
-        )
-
-
-def previous_backup(chosen: NodeBackup, backups: Sequence[NodeBackup], volume: str = "") -> NodeBackup | None:
-    """Returns the same node's last backup before `chosen`; with `volume`, the last that has it without a flaw."""
-    for backup in reversed(backups):
-        is_earlier = (backup.node, backup.cluster_id) == (chosen.node, chosen.cluster_id) and backup.time < chosen.time
-        if is_earlier and (not volume or (volume in backup.volumes and not backup.volume(volume).flaw)):
-            return backup
-    return None
-
-
-def find_recent_volume_backup(volume: str, node: str, backups: Sequence[NodeBackup], now: float) -> NodeBackup | None:
-    """Returns the newest backup of `volume` by the `node` that holds it, or None if there is none or it is too old.
-
-    A scheduled backup is too old after 1.5 schedule intervals, and any other after `CURRENT_SECONDS`.
-    """
-    last = next((backup for backup in reversed(backups) if backup.node == node and volume in backup.volumes), None)
-    return last if last and now - last.time <= (1.5 * last.interval or CURRENT_SECONDS) else None

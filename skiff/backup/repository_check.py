@@ -6,15 +6,13 @@ restic never uploads data that its index lists. So without this, every later bac
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from hashlib import sha256
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
-from apimachinery import Obj
 from component_base.durability import make_directories, write_private
 from skiff.backup import file_destination
-from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.backup.restic_output import Damage
 from skiff.node.config.settings import Layout
@@ -26,6 +24,7 @@ CYCLE_SECONDS, MONTH_SECONDS = 24 * DAY_SECONDS, 30 * DAY_SECONDS
 MIN_BYTES_PER_DAY = 1e9
 #: restic's limit for --read-data-subset.
 MAX_PARTS = 256
+T = TypeVar("T")
 
 
 class CheckState(msgspec.Struct, kw_only=True):
@@ -36,11 +35,12 @@ class CheckState(msgspec.Struct, kw_only=True):
     parts_read: int = 0
     cycle_started: float = 0.0
     cycle_completed: float = 0.0
-    #: Whether snapshots lack data that a repair has removed, and which backups of this node do.
+    #: Whether snapshots lack data that a repair has removed.
     has_missing_data: bool = False
-    damaged_backups: frozenset[str] = frozenset()
     #: The mount points that held the repository's directory at the last backup.
     mounts: frozenset[str] = frozenset()
+    #: Whether this node has ever seen that directory. Not every control-plane node needs to.
+    is_used: bool = False
 
     def plan(self, size: int, interval: float, now: float) -> None:
         """Begins a new cycle if one is due. `size` is in bytes, and `interval` is 0 for manual backups."""
@@ -68,17 +68,28 @@ def save(layout: Layout, access: RepositoryAccess, state: CheckState) -> None:
         write_private(_path(layout, access), msgspec.json.encode(state))
 
 
-def open_repository(layout: Layout, restic: Restic, create: bool) -> list[Obj]:
-    """Returns the snapshots. With `create`, initializes a missing repository, but not below an unmounted disk.
+def last_sequence(layout: Layout) -> int:
+    """Returns the highest sequence that this node has given to a record of any repository."""
+    try:
+        return int((layout.backup_records / "sequence").read_text())
+    except (OSError, ValueError):
+        return 0
 
-    Raises CommandError, OSError.
-    """
-    if (directory := Path(restic.access.location)).is_absolute():
-        state = load(layout, restic.access)
+
+def save_sequence(layout: Layout, sequence: int) -> None:
+    with suppress(OSError):  # the disk may be full
+        make_directories(layout.backup_records, 0o700)
+        write_private(layout.backup_records / "sequence", str(sequence).encode())
+
+
+def require_mounts(layout: Layout, access: RepositoryAccess) -> None:
+    """Raises CommandError if the disk of a repository is not mounted, and records it otherwise. Raises OSError."""
+    if (directory := Path(access.location)).is_absolute():
+        state = load(layout, access)
         exists = (directory / "config").exists()  # then it may have moved to another disk
         state.mounts = file_destination.require_mounts(directory, frozenset() if exists else state.mounts)
-        save(layout, restic.access, state)
-    return restic.snapshots(create=create)
+        state.is_used |= exists
+        save(layout, access, state)
 
 
 def request_full_check(layout: Layout, access: RepositoryAccess, now: float) -> None:
@@ -90,7 +101,7 @@ def request_full_check(layout: Layout, access: RepositoryAccess, now: float) -> 
 
 
 def _path(layout: Layout, access: RepositoryAccess) -> Path:
-    return layout.backup_records / f"check-{sha256(str(access).encode()).hexdigest()[:16]}.json"
+    return layout.backup_records / f"check-{access.digest}.json"
 
 
 def check_and_repair(restic: Restic, state: CheckState, now: float, report: Callable[[str], None]) -> str:
@@ -139,10 +150,10 @@ def _recover_unindexed_data(restic: Restic, damage: Damage, is_known: bool) -> t
     return damage, "" if is_known or damage.has_missing_data else "its index was incomplete"
 
 
-def damaged_backups(restic: Restic, backups: Sequence[NodeBackup]) -> frozenset[str]:
-    """Returns the IDs of the backups that lack data, by bisection. Raises ResticError, OSError."""
-    if not backups or restic.is_complete([snapshot for backup in backups for snapshot in backup.snapshots()]):
-        return frozenset()
-    if not (half := len(backups) // 2):
-        return frozenset({backups[0].id})
-    return damaged_backups(restic, backups[:half]) | damaged_backups(restic, backups[half:])
+def incomplete(restic: Restic, parts: Sequence[tuple[T, Sequence[str]]]) -> set[T]:
+    """Returns the keys of those (key, snapshots) that lack data, by bisection. Raises ResticError, OSError."""
+    if not parts or restic.is_complete([snapshot for _, snapshots in parts for snapshot in snapshots]):
+        return set()
+    if not (half := len(parts) // 2):
+        return {parts[0][0]}
+    return incomplete(restic, parts[:half]) | incomplete(restic, parts[half:])

@@ -9,7 +9,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -57,6 +57,8 @@ _SUMMARY = b'{"message_type":"summary"'
 _MISSING_PACK = r"(?m)^pack \w+: (does not exist|unexpected file size)"
 _RETRIES_MISSING_PACK = r"(?m)^Load\(<data/.* retrying .*(no such file or directory|key does not exist)"
 _WRONG_INDEX = rf"{_RETRIES_MISSING_PACK}|index/\S+: invalid data|Unknown blob \w{{64}}|id \S+ not found in repo"
+_DENIED = r"Remove\(<.*(403|[Dd]enied|not permitted)"
+_NOT_REMOVED = rf"{_DENIED}|unable to remove"
 #: restic begins with the same words when access is denied or the network fails. The rest depends on the backend.
 _NO_REPOSITORY = re.compile(
     r"repository does not exist|unable to open config file.*(no such file|(not|n't) exist|not ?found|: 404)",
@@ -141,6 +143,11 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
             raise ResticError(f"{path} is a symbolic link, which is not followed; find out who made it, and remove it")
         return Path(os.path.realpath(path.parent), path.name)
 
+    @property
+    def digest(self) -> str:
+        """Identifies the location in the names of files and objects."""
+        return hashlib.sha256(str(self).encode()).hexdigest()[:16]
+
     def __repr__(self) -> str:
         return re.sub(r"//[^/]*@", "//", self.location)
 
@@ -171,7 +178,7 @@ class Restic:
         self._report = report
         self._may_rebuild_index = may_rebuild_index
         self._reserve = reserve
-        self._cache = cache.resolve() if cache else None
+        self.cache = cache.resolve() if cache else None
         self._directory = access.directory()
         overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
         self._environment = {
@@ -223,6 +230,7 @@ class Restic:
         parent: str = "",
         exclude: Sequence[str] = (),
         timeout: float = MAX_SECONDS,
+        quiet: bool = False,
     ) -> tuple[str, str]:
         """Stores entries of a directory at the root of a new snapshot. Files unchanged since `parent` are not read.
 
@@ -238,8 +246,28 @@ class Restic:
         summary = next(orjson.loads(line) for line in result.stdout.splitlines() if line.startswith(_SUMMARY))
         total = summary["total_bytes_processed"] / 1e6
         added = summary["data_added"] / 1e6
-        self._report(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
+        if not quiet:
+            self._report(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
         return summary["snapshot_id"], _error_message(result) if result.returncode else ""
+
+    def key(self) -> bytes:
+        """Returns the repository's encryption key as JSON."""
+        return self._run("cat", "masterkey", "--quiet", "--no-lock", timeout=CONNECT_SECONDS).stdout
+
+    def blobs(self) -> Iterator[str]:
+        """Yields a line of TYPE ID for each blob in the index."""
+        with tempfile.TemporaryFile("w+", dir=self.cache) as file:
+            self._run("list", "blobs", "--quiet", "--no-lock", timeout=CHECK_SECONDS, stdout=file.fileno())
+            file.seek(0)
+            yield from file
+
+    def read_all(self, snapshot: str) -> None:
+        """Reads all files of a snapshot and compares their checksums, without storing them."""
+        self._run("dump", "--no-lock", snapshot, "/", stdout=subprocess.DEVNULL)
+
+    def remove_stale_locks(self) -> None:
+        # With another PID, restic sees that the PID in our own old locks is unused.
+        self._run_once(["unlock"], Confinement(pid=_NO_DATA.pid + 1), CONNECT_SECONDS)
 
     def ctimes(self, snapshot: str) -> dict[str, int]:
         """Returns the ctime in microseconds of everything in a snapshot, by `restic_output.listed_name`."""
@@ -312,12 +340,17 @@ class Restic:
 
     def forget(self, snapshots: Sequence[str], prune: bool = True) -> None:
         """Removes snapshots, and with `prune` the data that no other snapshot uses."""
-        self._run("forget", *(["--prune"] if prune else []), *snapshots)
+        for start in range(0, len(snapshots), MAX_IDS):
+            flags = ["--prune"] if prune and start + MAX_IDS >= len(snapshots) else []
+            batch = snapshots[start : start + MAX_IDS]
+            result = self._run("forget", *flags, *batch, tolerate=_NOT_REMOVED, abort_on=_DENIED)
+            if result.returncode or re.search(_NOT_REMOVED, _errors(result)):  # some versions succeed anyway
+                raise ResticError(f"repository {self.access}: its storage has not deleted a file")
 
     def check(self, share: str = "", lock: bool = True) -> Damage:
         """Checks the repository's structure, and reads a `share` of its data, such as "2/30"."""
         flags = [*([f"--read-data-subset={share}"] if share else []), *([] if lock else ["--no-lock"])]
-        for leftover in self._cache.glob("restic-check-cache-*") if self._cache else ():
+        for leftover in self.cache.glob("restic-check-cache-*") if self.cache else ():
             remove_tree(leftover)  # of a check that was killed
         has_errors = f"{_MISSING_PACK}|repository contains errors|LoadIndex returned errors"
         result = self._run("check", *flags, timeout=CHECK_SECONDS, tolerate=has_errors, abort_on=_MISSING_PACK)
@@ -337,9 +370,9 @@ class Restic:
             self._replace_from_cache("data", pack)
         packs = [pack for pack in damage.packs if not self._replace_from_cache("data", pack)]
         version = re.search(rb"restic (\d+)\.(\d+)", self._run("version").stdout)
-        if packs and self._cache and version and tuple(map(int, version.groups())) >= (0, 17):
+        if packs and self.cache and version and tuple(map(int, version.groups())) >= (0, 17):
             # It salvages the intact data, and saves the files in its working directory.
-            copies = Path(tempfile.mkdtemp(prefix=f"{QUARANTINE}-", dir=self._cache))
+            copies = Path(tempfile.mkdtemp(prefix=f"{QUARANTINE}-", dir=self.cache))
             self._run("repair", "packs", *packs, data=Confinement(working_directory=copies))
         elif packs and (not self._directory or self._may_hold_trees(packs)):
             raise ResticError(f"{damage.error}. Install restic 0.17 or later, which can repair that")
@@ -356,7 +389,7 @@ class Restic:
 
     def _cached(self, kind: str, prefix: str) -> list[Path]:
         """restic caches snapshot files, and the pack files that hold directories (trees)."""
-        return list(self._cache.glob(f"*/{kind}/{prefix[:2]}/{prefix}*")) if self._cache else []
+        return list(self.cache.glob(f"*/{kind}/{prefix[:2]}/{prefix}*")) if self.cache else []
 
     def _may_hold_trees(self, packs: Sequence[str]) -> bool:
         """Without such a pack, whole snapshots would be unreadable."""
@@ -404,13 +437,14 @@ class Restic:
         timeout: float = MAX_SECONDS,
         tolerate: str = "",
         abort_on: str = "",
+        stdout: int = subprocess.PIPE,
     ) -> subprocess.CompletedProcess[bytes]:
         """Runs a command, and waits for locks.
 
         A failure whose message matches the pattern `tolerate` is returned. One that matches `abort_on` ends restic.
         """
         for attempt in range(LOCK_ATTEMPTS):
-            result = self._run_once(arguments, data, timeout, abort_on)
+            result = self._run_once(arguments, data, timeout, abort_on, stdout)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
                 return result
             if tolerate and re.search(tolerate, _errors(result)):
@@ -419,8 +453,7 @@ class Restic:
                 break
             self._report("waiting for another user of the repository")
             time.sleep(LOCK_PAUSE_SECONDS if attempt else 0)
-            # Removes only stale locks. With another PID, it sees that the PID in our own old locks is unused.
-            self._run_once(["unlock"], Confinement(pid=_NO_DATA.pid + 1), CONNECT_SECONDS)
+            self.remove_stale_locks()
         message = _error_message(result).replace(self.access.location, str(self.access))
         raise ResticError(f"repository {self.access}: restic {arguments[0]} failed: {message}")
 
@@ -431,7 +464,7 @@ class Restic:
         return replace(
             data,
             sources=[*data.sources, *repository],
-            targets=[*data.targets, *([] if read_only else repository), *([self._cache] if self._cache else [])],
+            targets=[*data.targets, *([] if read_only else repository), *([self.cache] if self.cache else [])],
             readable=[] if self._directory else self._credential_files,
             network=not self._directory,
             host_files=self.access.location.startswith(_NEEDS_HOST_FILES),
@@ -445,24 +478,29 @@ class Restic:
         of the host looks dead. With this name, only our own earlier locks are judged so; others expire by age.
         """
         name = f"skiff-{secrets.token_hex(8)}"
-        if self._cache is None:
+        if self.cache is None:
             return name
-        file = self._cache / "lock-hostname"
+        file = self.cache / "lock-hostname"
         if not file.exists():
-            make_directories(self._cache.parent, 0o700)
-            make_directories(self._cache, 0o700)
+            make_directories(self.cache.parent, 0o700)
+            make_directories(self.cache, 0o700)
             write_private(file, name.encode())
         return file.read_text()
 
     def _run_once(
-        self, arguments: Sequence[str], data: Confinement, timeout: float, abort_on: str = ""
+        self,
+        arguments: Sequence[str],
+        data: Confinement,
+        timeout: float,
+        abort_on: str = "",
+        stdout: int = subprocess.PIPE,
     ) -> subprocess.CompletedProcess[bytes]:
-        command = ["restic", f"--cache-dir={self._cache}" if self._cache else "--no-cache", *arguments]
+        command = ["restic", f"--cache-dir={self.cache}" if self.cache else "--no-cache", *arguments]
         pipe = subprocess.PIPE
         confinement = self._confinement(data, read_only="--no-lock" in arguments)
-        written = [*data.targets, *([self._cache] if self._cache else [])]
+        written = [*data.targets, *([self.cache] if self.cache else [])]
         self._check_space(written)
-        with volume_access.start(command, confinement, env=self._environment, stdout=pipe, stderr=pipe) as process:
+        with volume_access.start(command, confinement, env=self._environment, stdout=stdout, stderr=pipe) as process:
             for _ in range(int(timeout / PROGRESS_SECONDS)):
                 try:
                     output, errors = self._communicate(process, written)

@@ -236,7 +236,7 @@ def plan_file_moves(plan: RestorePlan, layout: Layout) -> list[Move]:
         old += [*_entries(layout.pki), *_entries(layout.kubeconfigs)]
         new += _entries(staged / KEYS)
     if not plan.is_same_cluster:  # under its new identity, this node would rotate the original's backups
-        old.append(layout.backup_repository)
+        old += [layout.backup_credentials, layout.backup_repository]
     old = [path for path in (*old, layout.settings) if path.exists()]
     for private in (layout.pki, *([layout.before_restore] if old or user_files.moves else [])):
         private.mkdir(mode=0o700, exist_ok=True)

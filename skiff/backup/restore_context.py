@@ -1,11 +1,12 @@
 """The flags of `skiff restore`, and the state that its phases share."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from contracts.backup_manifests import Manifest
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup import (
     restore,
@@ -14,7 +15,8 @@ from skiff.backup.catalog import NodeBackup
 from skiff.backup.file_move_journal import Move
 from skiff.backup.namespace_copy import CopyPlan
 from skiff.backup.namespace_restore_plan import SavedObject
-from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.repository import Backups
+from skiff.backup.restic import RepositoryAccess
 from skiff.node.config import node_state
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
@@ -36,6 +38,10 @@ class RestoreOptions:
     file: Path | None = None
     repository: RepositoryAccess | None = None
     snapshot: str = ""
+    #: By NAMESPACE/PVC, the copy that the owner has chosen for it.
+    copies: Mapping[str, str] = field(default_factory=dict)
+    #: The node whose part of the backup is restored; by default this one.
+    node: str = ""
     namespace: str = ""
     #: The one PVC of the namespace to restore.
     claim: str = ""
@@ -54,6 +60,9 @@ class RestoreOptions:
     volumes_dir: Path | None = None
     restore_keys: bool = False
     accept_namespace_labels: bool = False
+
+    def requested_copy(self, claim: str) -> str:
+        return self.copies.get(claim, self.snapshot)
 
 
 @dataclass(frozen=True)
@@ -81,14 +90,16 @@ class RestoreContext:
     report: Reporter
     #: Restores `cluster_volumes` through the nodes' agents.
     restore_in_cluster: Callable[["RestoreContext"], None]
+    backups: Backups
     cleanup: ExitStack = field(default_factory=ExitStack)
-    restic: Restic | None = None
-    #: A backup file has no volumes.
+    #: None for a backup file.
+    manifest: Manifest | None = None
+    #: Its part for this node. A backup file has no volumes.
     source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
     #: The worker that wrote the repository, unless it is this node. It may have forged all of it.
     other_worker: str = ""
-    #: All backups in the repository.
-    backups: Sequence[NodeBackup] = ()
+    #: By volume, the backup from which this node restores it.
+    chosen: dict[str, Manifest] = field(default_factory=dict)
     backup: restore.UnpackedBackup = field(init=False)
     plan: restore.RestorePlan | None = None
     objects: Sequence[SavedObject] = ()

@@ -16,13 +16,13 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.processes import read_text_or_empty
 from component_base.rpc import RpcError
+from contracts.backup_manifests import Manifest
 from contracts.local_path_volumes import node_affinity_for
 from contracts.volume_records import VolumeRecord, held_notice
 from etcd_raft.entry import is_snapshot
 from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import (
-    DELETED,
     REPLACED,
     ClaimRecord,
     LocalPathVolumeStore,
@@ -31,25 +31,28 @@ from kubelet.volumes.local_path_store import (
     volume_source,
 )
 from skiff.backup import (
-    catalog,
+    copy_choice,
     copy_ownership,
     copy_report,
+    credentials,
     etcd_snapshot,
     file_move_journal,
     images,
     inventory,
+    manifests,
     namespace_copy,
     namespace_restore,
     namespace_restore_plan,
     restore,
-    schedules,
+    restore_source,
     volume_data,
     worker_passwords,
 )
-from skiff.backup.catalog import CLUSTER_FILE, IMAGES, Consistency, NodeBackup
+from skiff.backup.catalog import CLUSTER_FILE, IMAGES, Consistency
 from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.file_move_journal import FileMoveJournal, Move
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
+from skiff.backup.repository import Backups
 from skiff.backup.restic import Restic, ResticError
 from skiff.backup.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions, SavedVolume
 from skiff.errors import CommandError
@@ -72,8 +75,12 @@ def run(
     confirm: RestoreConfirmations,
     report: Reporter,
     restore_in_cluster: Callable[[RestoreContext], None],
+    backups: Backups | None = None,
 ) -> list[str]:
-    """Completes an interrupted restore, then runs the requested one. Returns what could not be restored."""
+    """Completes an interrupted restore, then runs the requested one. Returns what could not be restored.
+
+    `backups` are by default those in the repository of the options.
+    """
     storage_checks.check_mounts(layout)
     storage_checks.check_not_deleting(layout)
     protections.check(layout)
@@ -102,41 +109,50 @@ def run(
         raise CommandError("pass a backup file or --repository; `skiff backup list --files` shows the scheduled files")
     phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
     if options.namespace or options.volumes_only:
-        settings.require(layout)
-        phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
+        if options.node == settings.require(layout).node_name:
+            options = replace(options, node="")
+        phases = OTHER_NODE_PHASES if options.node else NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
     node_file_removal.record_preexisting(layout)
-    context = RestoreContext(layout, options, confirm, report, restore_in_cluster)
+    backups = backups or Backups([options.repository] if options.repository else [], report)
+    context = RestoreContext(layout, options, confirm, report, restore_in_cluster, backups)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))
         workflow.run(phases, context)
     return context.problems
 
 
+def _select(context: RestoreContext) -> None:
+    manifest, node = restore_source.select(context)
+    context.manifest, context.source = manifest, manifests.node_part(manifest, node)
+    context.report(f"backup {manifest.short_id} of {timestamps.format(manifest.time)}, in {manifest.repository}")
+    if not context.options.snapshot:
+        context.problems += context.backups.repositories[manifest.repository].describe_unreadable()
+    for warning in context.backups.describe_missed(manifest.clusterId)[-3:]:
+        context.report(f"warning: {warning}")
+    if context.source.defects:
+        context.report(f"warning: this backup is marked {', '.join(sorted(context.source.defects))}")
+
+
+def _open(context: RestoreContext, manifest: Manifest, node: str) -> Restic:
+    access = context.backups.access(manifest, node)
+    # A node's own volumes may have taken the reserve before, and must be able to come back.
+    reserve = DiskReserve() if context.other_worker else None
+    return Restic(access, context.layout.restore_staging / f"cache-{access.digest}", context.report, reserve=reserve)
+
+
 def _fetch(context: RestoreContext) -> None:
     options = context.options
     staging = context.layout.restore_staging
     if options.repository is not None:
-        owner = worker_passwords.worker_name_from_password(options.repository.password)
-        current = restore.current_settings(context.layout)
+        _select(context)
+        assert context.manifest is not None
+        owner, current = context.manifest.node(context.source.node).repository, restore.current_settings(context.layout)
         if owner and (current is None or (current.role, current.node_name) != ("worker", owner)):
             context.other_worker = owner
-        # A node's own volumes may have taken the reserve before, and must be able to come back.
-        reserve = DiskReserve() if context.other_worker else None
-        restic = context.restic = Restic(options.repository, staging / "cache", context.report, reserve=reserve)
-        context.backups = catalog.parse(restic.snapshots())
-        worker_passwords.check_contents(options.repository.password, context.backups)
-        for snapshot in restic.unreadable_snapshots:
-            context.problems.append(f"snapshot {snapshot} is unreadable; it may belong to a newer backup")
-            context.report(f"warning: {context.problems[-1]}")
-        source = context.source = _select_backup(context)
-        context.report(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
-        if defects := source.defects - {"no-volumes"}:
-            context.report(f"warning: this backup is marked {', '.join(sorted(defects))}")
-        if context.other_worker:
             # A loaded image takes the place of the registry's, for the pods of every namespace.
             context.report(f"the images of worker {owner} are not restored on another node; build or load them again")
         else:
-            _fetch_node_files(context, restic)
+            _fetch_node_files(context, context.manifest)
     if options.file and is_snapshot(options.file):
         context.backup = etcd_snapshot.as_backup(options.file, context.layout, staging / "backup")
         context.report("the etcd snapshot is undamaged, and of this cluster")
@@ -145,43 +161,24 @@ def _fetch(context: RestoreContext) -> None:
         context.report("the backup's datastore and keys are undamaged")
 
 
-def _fetch_node_files(context: RestoreContext, restic: Restic) -> None:
+def _fetch_node_files(context: RestoreContext, manifest: Manifest) -> None:
     source, staging = context.source, context.layout.restore_staging
+    restic = _open(context, manifest, source.node)
     try:
         if not context.options.volumes_only:
             restic.restore(source.id, [CLUSTER_FILE], staging)
     except ResticError as error:
-        earlier = catalog.previous_backup(source, context.backups)
-        choice = f"--snapshot {earlier.id[:8]}" if earlier else "another backup"
+        earlier = restore_source.earlier_backup(context)
+        choice = f"--snapshot {earlier.short_id}" if earlier else "another backup"
         raise CommandError(
             f"{error}\nRestore {choice} instead. "
-            f"`--volumes-only --snapshot {source.id[:8]}` then restores the volumes of this one"
+            f"`--volumes-only --snapshot {manifest.short_id}` then restores the volumes of this one"
         ) from error
     try:
         restic.restore(source.id, [IMAGES], staging)
     except ResticError as error:
         file_move_journal.remove(staging / IMAGES)
         context.problems.append(f"the local images are not restored; build or load them again: {error}")
-
-
-def _select_backup(context: RestoreContext) -> NodeBackup:
-    options = context.options
-    current = restore.current_settings(context.layout)
-    if options.snapshot:
-        selected = catalog.find_backup_by_id(context.backups, options.snapshot)
-        if not (selected.has_datastore or options.volumes_only):
-            raise CommandError(f"this backup is of worker {selected.node}: join under that name, then restore it")
-        return selected
-    node = current.node_name if current else os.uname().nodename.lower()
-    if options.volumes_only:
-        candidates = [backup for backup in context.backups if backup.node == node]
-        candidates = [backup for backup in candidates if not options.namespace or backup.volumes_in(options.namespace)]
-    else:
-        candidates = [backup for backup in context.backups if backup.has_datastore]
-    newest = catalog.newest(candidates, node)
-    if not options.volumes_only:
-        catalog.check_not_outdated(newest, context.backups)
-    return newest
 
 
 def _prepare_datastore(context: RestoreContext) -> None:
@@ -261,7 +258,17 @@ async def _is_local(context: RestoreContext, saved: SavedObject, client: RestCli
         return False
     if live and inventory.volume_node_name(live) != own:
         return False
+    if _has_had_other_volume(context, saved) or context.options.copies:
+        return False
     return context.source.node in ("", node) and (node == own or not context.is_same_cluster)
+
+
+def _has_had_other_volume(context: RestoreContext, saved: SavedObject) -> bool:
+    claim, store = str(ClaimRecord.from_pv(saved.body)), LocalPathVolumeStore(context.volumes_directory)
+    local = [*store.names(), *(entry.volume for entry in store.trashed())]
+    names = {name for name in local if str(store.claim(name)) == claim}
+    names |= {volume.name for backup in context.backups.list() for volume in backup.volumes if volume.claim == claim}
+    return context.manifest is not None and bool(names - {saved.name})
 
 
 def _pause_manifests(context: RestoreContext) -> None:
@@ -287,16 +294,15 @@ def _choose_volumes(context: RestoreContext) -> None:
     if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
     in_cluster = {v.source.name: v.claims for v in context.cluster_volumes}
-    if unknown := set(options.skip_volumes).difference(source.volumes.values(), *in_cluster.values()):
-        raise CommandError(f"--skip-volume: the backup has no PVC {min(unknown)}; pass NAMESPACE/NAME")
+    for flag, given in (("--skip-volume", options.skip_volumes), ("--use", options.copies)):
+        if unknown := set(given).difference(source.volumes.values(), *in_cluster.values()):
+            raise CommandError(f"{flag}: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
     if options.claim or options.new_name:
         names = []
     names = [name for name in names if name not in in_cluster and source.volumes[name] not in options.skip_volumes]
-    context.undeleted = [] if context.other_worker else _newer_in_trash(context, names)
-    names = [name for name in names if name not in context.undeleted]
-    for flaw in filter(None, (_describe_flaw(context, name) for name in names)):
-        context.report(f"warning: {flaw}")
     existing = [name for name in names if _is_present(context, context.volumes_directory / name)]
+    names = _choose_copies(context, [name for name in names if name not in existing or options.overwrite is not False])
+    existing = [name for name in existing if name in names]
     store = LocalPathVolumeStore(context.volumes_directory)
     claims = [str(store.claim(name)) if context.other_worker else source.volumes[name] for name in existing]
     if existing and context.confirm.overwrite_volumes(claims):
@@ -304,9 +310,6 @@ def _choose_volumes(context: RestoreContext) -> None:
         context.overwritten = claims
     else:
         context.volumes = [name for name in names if name not in existing]
-    for name in existing if context.overwritten and not options.snapshot else ():
-        if source.volume(name).flaw and catalog.previous_backup(source, context.backups, name):
-            raise CommandError(f"{_describe_flaw(context, name)}; choose one with --snapshot, or pass --skip-volume")
     for name in context.volumes if context.other_worker else ():
         claim = store.claim(name)  # a deleted or lost volume has one, too
         if (name in existing or claim.name) and not str(claim).startswith(f"{options.namespace}/"):
@@ -332,14 +335,39 @@ def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
     return [saved for saved in volumes if is_local_path_volume(saved.body)]
 
 
-def _newer_in_trash(context: RestoreContext, names: Sequence[str]) -> list[str]:
-    """Returns the volumes that were deleted after the backup, unless the user wants the backup's data."""
-    store = LocalPathVolumeStore(context.volumes_directory)
-    deleted = [e for e in store.trashed() if e.reason == DELETED and _is_present(context, e.path)]
-    later = {entry.volume for entry in deleted if entry.time >= int(context.source.time)}
-    newer = [name for name in names if name in later and not os.path.lexists(store.directory / name)]
+def _choose_copies(context: RestoreContext, names: Sequence[str]) -> list[str]:
+    """Returns the volumes that come from a backup, and describes each in `context.source`."""
+    store, stored, newer = LocalPathVolumeStore(context.volumes_directory), dict(context.source.stored), []
+    trash = [entry for entry in store.trashed() if _is_present(context, entry.path) and not context.other_worker]
+    for name in names:
+        own_trash = [] if os.path.lexists(store.directory / name) else trash
+        try:
+            choice = restore_source.choose_local(context, name, own_trash)
+        except copy_choice.NoCopyError as error:
+            claim = context.source.volumes[name]
+            context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
+            continue
+        if choice.chosen.kind == copy_choice.Kind.TRASH:
+            context.undeleted = [*context.undeleted, name]
+            continue
+        context.report(f"PVC {context.source.volumes[name]}: {choice}")
+        context.chosen[name] = context.backups.find(choice.chosen.name)
+        stored[name] = manifests.saved_data(choice.chosen.entries[0])
+        newer += [name] if any(copy.kind == copy_choice.Kind.TRASH for copy in choice.newer) else []
+    context.source = msgspec.structs.replace(context.source, stored=stored)
+    context.undeleted = [*context.undeleted, *_prefer_trash(context, newer)]
+    return [name for name in context.chosen if name not in context.undeleted]
+
+
+def _prefer_trash(context: RestoreContext, newer: list[str]) -> list[str]:
+    """Returns the volumes that were deleted after their backup, unless the user wants the backup's data."""
+    store, options = LocalPathVolumeStore(context.volumes_directory), context.options
     claims = [str(store.claim(name)) for name in newer]
-    if newer and (context.options.overwrite or context.options.snapshot) and context.confirm.overwrite_volumes(claims):
+    if (
+        newer
+        and (options.overwrite or any(map(options.requested_copy, claims)))
+        and context.confirm.overwrite_volumes(claims)
+    ):
         context.report(f"the newer data of {', '.join(claims)} stay in the trash; see `skiff volumes list`")
         return []
     for claim in claims:
@@ -355,10 +383,10 @@ def _describe_flaw(context: RestoreContext, name: str) -> str:
 
 
 def _alternative(context: RestoreContext, name: str) -> str:
-    earlier = catalog.previous_backup(context.source, context.backups, name)
+    earlier = restore_source.earlier_backup(context, name)
     if earlier is None:
         return ""
-    return f"; `--snapshot {earlier.id[:8]}` takes its good backup from {timestamps.format(earlier.time)}"
+    return f"; `--snapshot {earlier.short_id}` takes its good backup from {timestamps.format(earlier.time)}"
 
 
 def _check_unused(context: RestoreContext) -> None:
@@ -370,11 +398,11 @@ def _check_unused(context: RestoreContext) -> None:
 
 def _download(context: RestoreContext) -> None:
     layout = context.layout
-    if context.restic is None:
+    if context.manifest is None:
         return
     if context.volumes:
         staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
-        downloads = {name: _download_volume(context, context.restic, name, staging) for name in context.volumes}
+        downloads = {name: _download_volume(context, name, staging) for name in context.volumes}
         failed_groups = {context.source.volume(name).group for name, moves in downloads.items() if not moves} - {""}
         for name, moves in downloads.items():
             claim = context.source.volumes[name]
@@ -395,11 +423,14 @@ def _download(context: RestoreContext) -> None:
         context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
 
 
-def _download_volume(context: RestoreContext, restic: Restic, name: str, staging: Path) -> list[Move]:
+def _download_volume(context: RestoreContext, name: str, staging: Path) -> list[Move]:
     claim = context.source.volumes[name]
     context.report(f"restoring PVC {claim} ({context.source.volume(name)})")
-    source = context.source
-    if context.plan is not None:  # volumes are read after the datastore, so the replicas in its records are older
+    manifest = context.chosen[name]
+    restic = _open(context, manifest, next(volume.node for volume in manifest.volumes if volume.name == name))
+    source = msgspec.structs.replace(context.source, time=manifest.time)
+    if context.plan is not None and manifest is context.manifest:
+        # Volumes are read after the datastore, so the replicas in its records are older.
         source = msgspec.structs.replace(source, time=max(source.time, context.backup.summary.time))
     try:
         store = LocalPathVolumeStore(context.volumes_directory)
@@ -418,7 +449,7 @@ def _download_volume(context: RestoreContext, restic: Restic, name: str, staging
 
 
 def _restore_in_cluster(context: RestoreContext) -> None:
-    if context.cluster_volumes:
+    if context.cluster_volumes or context.options.node:
         context.restore_in_cluster(context)
 
 
@@ -506,12 +537,14 @@ def _report(context: RestoreContext) -> None:
     if absent := listed - present:
         context.report(
             f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
-            "on each node that has lost volumes, run `skiff restore --repository ... --volumes-only`"
+            "for each node that has lost volumes, run `skiff restore --volumes-only --node NAME` here"
         )
     context.report("volumes that are newer than the backup keep their data; see `skiff volumes list` on each node")
-    if (access := context.options.repository) and not context.layout.backup_repository.exists():
-        if context.source.interval:  # the restored ClusterBackupSchedule has all but the credentials
-            schedules.save_restored(context.layout, access, context.source.interval)
+    if (manifest := context.manifest) and not credentials.load(context.layout):
+        own = [backup for backup in context.backups.list() if backup.clusterId == manifest.clusterId]
+        if any(backup.schedule or backup.is_legacy for backup in own):  # the restored schedule lacks only these
+            access = context.backups.repositories[manifest.repository].access()
+            credentials.save(context.layout, credentials.INHERITED, credentials.inherited(access))
             return
         context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
 
@@ -529,6 +562,7 @@ NODE_PHASES = (
     Phase("report", _report),
 )
 VOLUMES_ONLY_PHASES = (_FETCH, _CHOOSE_VOLUMES, _DOWNLOAD, _STOP, _APPLY, _IMAGES)
+OTHER_NODE_PHASES = (Phase("select", _select), Phase("cluster-volumes", _restore_in_cluster))
 _CHECK_CONFLICTS = Phase("check-conflicts", _check_conflicts)
 NAMESPACE_PHASES = (
     Phase("pause-manifests", _pause_manifests),

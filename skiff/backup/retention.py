@@ -3,18 +3,22 @@
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import starmap
 from pathlib import Path
 from typing import Protocol, TypeVar
 
 import msgspec
 from msgspec.structs import asdict, replace
 
-from skiff.backup import archive
-from skiff.backup.catalog import NodeBackup
+from contracts.backup_manifests import UNCHECKED, Manifest, ManifestVolume
+from contracts.storage_operations import ScheduleSpec
+from skiff.backup import archive, manifests
 from skiff.node.config import backup_schedule
 
-#: The defect of a backup that has lost data in the repository.
-DAMAGED = "damaged"
+#: How long a lower retention waits if nobody has confirmed it.
+UNCONFIRMED_SECONDS = 7 * 86_400.0
+#: How long a volume's last good backup stays after its PVC was created again with another volume.
+PREDECESSOR_SECONDS = 14 * 86_400.0
 
 
 class Backup(Protocol):
@@ -57,6 +61,14 @@ class RetentionPolicy(msgspec.Struct, frozen=True, kw_only=True):
     keep_weekly: int = 0
     keep_monthly: int = 0
 
+    @classmethod
+    def of(cls, spec: ScheduleSpec) -> "RetentionPolicy":
+        if not spec.expire:
+            return KEEP_ALL
+        return cls(
+            keep=spec.keep, keep_daily=spec.keepDaily, keep_weekly=spec.keepWeekly, keep_monthly=spec.keepMonthly
+        )
+
     def union(self, other: "RetentionPolicy") -> "RetentionPolicy":
         """Returns the policy that keeps what either of the two keeps."""
         return RetentionPolicy(**{name: max(count, getattr(other, name)) for name, count in asdict(self).items()})
@@ -66,75 +78,123 @@ class RetentionPolicy(msgspec.Struct, frozen=True, kw_only=True):
         return self.union(other) == self
 
 
-#: Stands for a retention that is unknown.
 KEEP_ALL = RetentionPolicy(keep=1 << 30)
 
 
-class PendingRetention(msgspec.Struct, frozen=True, kw_only=True):
-    """A lower retention that nobody has confirmed, and that applies after a delay."""
+class AppliedRetention(msgspec.Struct, frozen=True, kw_only=True):
+    """The retention that is in force for a schedule, and a lower one that nobody has confirmed."""
 
-    policy: RetentionPolicy
-    seconds_left: float = 7 * 86_400.0
-    #: When `seconds_left` was computed, in seconds since the epoch.
-    time: float
+    policy: RetentionPolicy = KEEP_ALL
+    pending: RetentionPolicy | None = None
+    #: Until `pending` applies, as of `time`, which is in seconds since the epoch.
+    seconds_left: float = 0.0
+    time: float = 0.0
 
-    def advanced(self, now: float, interval: float) -> "PendingRetention":
-        """Counts the time until `now`. A clock step or a downtime counts as one backup `interval` at most."""
-        elapsed = min(max(0.0, now - self.time), interval)
-        return replace(self, seconds_left=self.seconds_left - elapsed, time=now)
+    def advanced(
+        self, wanted: RetentionPolicy, backups: Sequence[Manifest], now: float, interval: float
+    ) -> "AppliedRetention":
+        """Returns the state at the last of `backups`. A clock step or a downtime counts as one `interval` at most."""
+        if self.pending == wanted:
+            seconds_left = self.seconds_left - min(max(0.0, now - self.time), interval)
+        else:
+            seconds_left = UNCONFIRMED_SECONDS if _expired_only_by(backups, self.policy, wanted, now) else 0.0
+        if seconds_left <= 0:
+            return AppliedRetention(policy=wanted)
+        return AppliedRetention(policy=self.policy.union(wanted), pending=wanted, seconds_left=seconds_left, time=now)
 
 
 def expired_by_change(
-    backups: Sequence[NodeBackup], before: RetentionPolicy, after: RetentionPolicy, now: float
-) -> list[NodeBackup]:
-    """Returns those of one node's backups, ordered oldest first, that only `after` removes at the next backup."""
-    scheduled = [backup for backup in backups if backup.interval and backup.time <= now]
-    # An unknown retention may be the same as the new one, under which each backup displaces another anyway.
-    if scheduled and before.keep < KEEP_ALL.keep:
-        scheduled.append(replace(scheduled[-1], id="next", time=now))
-    anyway = {backup.id for backup in expired_in_repository(scheduled, before)}
-    return [backup for backup in expired_in_repository(scheduled, after) if backup.id not in anyway]
+    backups: Sequence[Manifest], before: RetentionPolicy, after: RetentionPolicy, now: float
+) -> list[Manifest]:
+    """Returns those of one schedule's backups, ordered oldest first, that only `after` removes at its next backup."""
+    following = [replace(last, id="next", cycle=last.cycle + 1, time=now) for last in backups[-1:]]
+    return _expired_only_by([*backups, *following], before, after, now)
 
 
-def expired_in_repository(backups: Sequence[NodeBackup], policy: RetentionPolicy) -> list[NodeBackup]:
-    """Returns those of one node's backups, ordered oldest first, that the policy does not keep.
+def _expired_only_by(
+    backups: Sequence[Manifest], before: RetentionPolicy, after: RetentionPolicy, now: float
+) -> list[Manifest]:
+    if after.covers(before):
+        return []
+    anyway = {backup.id for backup in expired_manifests(backups, before, now)}
+    return [backup for backup in expired_manifests(backups, after, now) if backup.id not in anyway]
 
-    While a kept backup has a worse copy of a volume, the last `keep` better copies stay too.
+
+def expired_manifests(backups: Sequence[Manifest], policy: RetentionPolicy, now: float) -> list[Manifest]:
+    """Returns those of one schedule's backups, ordered oldest first, that the policy does not keep.
+
+    While a kept backup has a worse copy of a volume, or none, the last `keep` better copies stay too.
     """
-    candidates = {backup.id for backup in expired(backups, policy.keep)}
-    for count, period in ((policy.keep_daily, "%F"), (policy.keep_weekly, "%G-%V"), (policy.keep_monthly, "%Y-%m")):
-        by_period: dict[str, list[NodeBackup]] = {}
-        for backup in reversed(backups):
-            by_period.setdefault(datetime.fromtimestamp(backup.time, UTC).strftime(period), []).append(backup)
-        candidates -= {min(group, key=_count_flaws).id for group in list(by_period.values())[:count]}
-    kept: list[NodeBackup] = []
+    if len(backups) <= policy.keep:
+        return []
+    qualities = {backup.id: _qualities(backup) for backup in backups}
+    defects = {backup.id: backup.defects for backup in backups}
+    required = _last_of_periods(backups, policy, now) | _last_of_predecessors(backups, qualities, now)
+    kept: dict[str, int] = {}
+
+    def is_needed_for(volume: str, quality: _Quality) -> bool:
+        newer = [(qualities[other][volume] >= quality, kept[other]) for other in kept if volume in qualities[other]]
+        good_cycles = {cycle for is_as_good, cycle in newer if is_as_good}
+        return not all(is_as_good for is_as_good, _ in newer) and len(good_cycles) < policy.keep
+
     for backup in reversed(backups):
-        if backup.id not in candidates or any(_is_needed(backup, name, kept, policy.keep) for name in backup.volumes):
-            kept.append(backup)
-            candidates.discard(backup.id)
-    return [backup for backup in backups if backup.id in candidates]
+        displacing = {cycle for other, cycle in kept.items() if defects[other] <= defects[backup.id]}
+        is_displaced = len(displacing - {backup.cycle}) >= policy.keep
+        if backup.id in required or not is_displaced or any(starmap(is_needed_for, qualities[backup.id].items())):
+            kept[backup.id] = backup.cycle
+    return [backup for backup in backups if backup.id not in kept]
 
 
-def last_good(backups: Sequence[NodeBackup], good_times: Mapping[str, float]) -> set[str]:
-    """Returns the IDs of one node's backups, ordered oldest first, that are a volume's last good one in the cluster.
-
-    `good_times` has the time of that by volume name, or 0. A volume that has moved is not in the node's later backups.
-    """
-    newest = {name: backup for backup in backups for name in backup.volumes if not backup.volume(name).flaw}
-    return {backup.id for name, backup in newest.items() if name in good_times and backup.time >= good_times[name]}
+_Quality = tuple[int, ...]
 
 
-def _count_flaws(backup: NodeBackup) -> int:
-    return len(backup.defects) + sum(bool(backup.volume(name).flaw) for name in backup.volumes)
+def _qualities(backup: Manifest) -> dict[str, _Quality]:
+    """Leaves out what only a worker knew of, since that could pin any number of backups."""
+    return {
+        volume.name: (
+            bool(volume.snapshot) and UNCHECKED not in backup.node(volume.node).defects,
+            *manifests.saved_data(volume).quality,
+        )
+        for volume in backup.volumes
+        if volume.uid or not backup.node(volume.node).worker
+    }
 
 
-def _is_needed(backup: NodeBackup, volume: str, newer: Sequence[NodeBackup], keep: int) -> bool:
-    is_as_good = [
-        other.volume(volume).quality >= backup.volume(volume).quality and DAMAGED not in other.defects
-        for other in newer
-        if volume in other.volumes
-    ]
-    return not all(is_as_good) and sum(is_as_good) < keep
+def _last_of_periods(backups: Sequence[Manifest], policy: RetentionPolicy, now: float) -> set[str]:
+    """A period in the future takes none of the places: either its backup's clock was wrong, or the present one is."""
+    kept = set()
+    for count, period in ((policy.keep_daily, "%F"), (policy.keep_weekly, "%G-%V"), (policy.keep_monthly, "%Y-%m")):
+        by_period: dict[str, list[Manifest]] = {}
+        for backup in reversed(backups) if count else ():
+            by_period.setdefault(datetime.fromtimestamp(backup.time, UTC).strftime(period), []).append(backup)
+        current = datetime.fromtimestamp(now, UTC).strftime(period)
+        outdated = set(sorted(name for name in by_period if name <= current)[:-count])
+        kept |= {min(group, key=_count_flaws).id for name, group in by_period.items() if name not in outdated}
+    return kept
+
+
+def _count_flaws(backup: Manifest) -> int:
+    return len(backup.defects) + sum(bool(manifests.saved_data(volume).flaw) for volume in backup.volumes if volume.uid)
+
+
+def _last_of_predecessors(
+    backups: Sequence[Manifest], qualities: Mapping[str, Mapping[str, _Quality]], now: float
+) -> set[str]:
+    """Returns the best backup of each volume whose PVC has recently got a new, and so probably empty, one."""
+    bound = [(backup, volume) for backup in backups for volume in backup.volumes if volume.claimUid]
+    successors: dict[str, ManifestVolume] = {}
+    current: dict[str, str] = {}
+    for _, volume in bound:
+        successors[current.get(volume.claim, volume.name)] = volume
+        successors.pop(volume.name, None)
+        current[volume.claim] = volume.name
+    best: dict[str, tuple[_Quality, int, str]] = {}
+    for backup, volume in bound:
+        successor = successors.get(volume.name)
+        if volume.snapshot and successor and now - successor.created < PREDECESSOR_SECONDS:
+            entry = qualities[backup.id][volume.name], backup.sequence, backup.id
+            best[volume.name] = max(best.get(volume.name, entry), entry)
+    return {identifier for _, _, identifier in best.values()}
 
 
 def expired_files(backups: backup_schedule.BackupSchedule, now: float) -> list[Path]:

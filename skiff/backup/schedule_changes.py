@@ -2,30 +2,18 @@
 
 from collections.abc import Mapping
 
-from msgspec.structs import asdict, replace
-
-from component_base.durations import format_duration, parse_duration
-from skiff.backup import storage_variables, worker_passwords
+from component_base.durations import format_duration
+from contracts.storage_operations import DEFAULT_INTERVAL_SECONDS, ScheduleSpec
+from skiff.backup import storage_variables
+from skiff.backup.credentials import StoredSchedule
 from skiff.backup.restic import RepositoryAccess
-from skiff.backup.schedules import RepositorySchedule
 from skiff.errors import CommandError
 from skiff.node.config.backup_schedule import DEFAULT_KEEP, ScheduleChange
 
 #: The values of a new schedule.
-DEFAULTS = RepositorySchedule(
-    access=RepositoryAccess("", ""), every_seconds=86_400, keep=DEFAULT_KEEP, share_storage_credentials=True
+DEFAULTS = StoredSchedule(
+    RepositoryAccess("", ""), ScheduleSpec(repository="", intervalSeconds=DEFAULT_INTERVAL_SECONDS, keep=DEFAULT_KEEP)
 )
-
-
-def apply(current: RepositorySchedule, change: ScheduleChange, access: RepositoryAccess) -> RepositorySchedule:
-    """Returns the schedule after `change`, with the result of `changed_access`."""
-    values = {
-        "every_seconds": None if change.every is None else int(parse_duration(change.every)),
-        "share_storage_credentials": change.share_storage_credentials,
-        **change.retention,
-    }
-    changed = replace(current, access=access, **{name: value for name, value in values.items() if value is not None})
-    return changed if str(access) == str(current.access) else replace(changed, last=0.0, problems=())
 
 
 def changed_access(
@@ -38,7 +26,7 @@ def changed_access(
     Stored credentials are never used for another repository.
     """
     if not (change.repository or current.location):
-        raise CommandError("there is no schedule yet; pass --repository and --password-file")
+        raise CommandError("there is no such schedule yet; pass --repository and --password-file")
     location = current.location
     if change.repository:
         location = RepositoryAccess.of(change.repository, password or current.password, {}).location
@@ -53,18 +41,30 @@ def changed_access(
     return RepositoryAccess(location, password or stored.password, environment)
 
 
-def describe(schedule: RepositorySchedule) -> dict[str, str]:
-    """Returns a schedule's settings by their keys in config.yaml, without secrets."""
-    values = {"repository": str(schedule.access), "every": format_duration(schedule.every_seconds)}
-    values |= {name.replace("_", "-"): str(count) for name, count in asdict(schedule.retention).items()}
-    if not (schedule.is_chosen or worker_passwords.worker_name_from_password(schedule.access.password)):
-        values["share-storage-credentials"] = str(schedule.share_storage_credentials).lower()
-    return values
+def describe(spec: ScheduleSpec) -> dict[str, str]:
+    """Returns a schedule's settings by their keys in config.yaml."""
+    return {
+        "repository": spec.repository,
+        "every": "none" if spec.cron else format_duration(spec.intervalSeconds or DEFAULT_INTERVAL_SECONDS),
+        "cron": spec.cron or "none",
+        "time-zone": spec.timeZone or "UTC",
+        "keep": str(spec.keep),
+        "keep-daily": str(spec.keepDaily),
+        "keep-weekly": str(spec.keepWeekly),
+        "keep-monthly": str(spec.keepMonthly),
+        "expire": str(spec.expire).lower(),
+        "verify-every": format_duration(spec.verifyIntervalSeconds) if spec.verifyIntervalSeconds else "never",
+    }
 
 
-def difference(before: RepositorySchedule | None, after: RepositorySchedule) -> list[str]:
+def describe_timing(spec: ScheduleSpec) -> str:
+    values = describe(spec)
+    return f"at {spec.cron!r} in {values['time-zone']}" if spec.cron else f"every {values['every']}"
+
+
+def difference(before: StoredSchedule | None, after: StoredSchedule) -> list[str]:
     """Returns one line for each setting and credential that differs, without secrets."""
-    lines = describe_difference(describe(before) if before else {}, describe(after))
+    lines = describe_difference(describe(before.spec) if before else {}, describe(after.spec))
     old, new = (before or DEFAULTS).access, after.access
     if str(old) == str(new) and old.location != new.location:
         lines.append("credentials in the URL: changed")

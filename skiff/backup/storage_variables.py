@@ -1,7 +1,8 @@
 """Selects the environment variables that a repository's storage backend reads. Pure.
 
-A schedule stores them, and may pass them to workers. An administrator's environment often has other secrets with the
-same prefixes, so they are listed by name. Source: "Environment Variables" in restic's manual.
+A schedule stores them, and passes them to the other control-plane nodes.
+An administrator's environment often has other secrets with the same prefixes, so they are listed by name.
+Source: "Environment Variables" in restic's manual.
 """
 
 import re

@@ -193,7 +193,7 @@ class VolumeUploader:
         self._deadline += copy.before.allocated_bytes / MIN_BYTES_PER_SECOND
         if self._unallocated_bytes > MAX_UNALLOCATED_BYTES:
             self._deadline = min(self._deadline, self._started + MAX_SPARSE_SECONDS)
-        record = self.layout.backup_cache / "parents" / copy.path.name
+        record = (self.restic.cache or self.layout.backup_cache) / "parents" / copy.path.name
 
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
             return self._back_up(copy.path.parent, [copy.path.name], parent, exclude)

@@ -57,9 +57,9 @@ def check_owner(password: str, role: str, node: str) -> None:
     owner = worker_name_from_password(password)
     if role == "worker" and owner != node:
         raise CommandError(
-            "a worker needs its own password, since the main one opens the cluster's keys. Delete this one from this "
-            f"host, and use what `{shell_command('skiff backup worker-password', node, '--password-file', 'FILE')}` "
-            "prints on a control-plane node"
+            "a worker must not have the main password, which opens the cluster's keys. Delete it from this host. "
+            f"To restore its volumes, run `{shell_command('skiff restore --volumes-only --node', node)}` "
+            "on a control-plane node"
         )
     if role != "worker" and owner:
         raise CommandError(f"worker {owner} knows this password; a control-plane node needs the main password")

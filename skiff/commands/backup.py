@@ -1,4 +1,4 @@
-"""`skiff backup`: creates, lists and verifies backups."""
+"""`skiff backup`: creates, lists, verifies and deletes backups."""
 
 import re
 import shutil
@@ -7,51 +7,56 @@ from functools import partial
 from pathlib import Path
 
 import click
-from click.core import ParameterSource
+import msgspec
 
-from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
-from component_base.logs import escape_control_chars
 from component_base.safe_paths import disk_usage
+from contracts.backup_manifests import Manifest
 from contracts.incarnation import RESUME_COMMAND
 from contracts.storage_operations import BackupSpec
-from kubeclient.kubeconfig import KubeConfigError
 from skiff.backup import (
     archive,
     attempts,
-    catalog,
+    copy_choice,
     datastore,
     file_destination,
     file_move_journal,
     rehearsal,
-    repository_check,
     retention,
-    schedules,
     suspension,
     worker_passwords,
 )
-from skiff.backup.node_backup import BackupRun
-from skiff.backup.restic import RepositoryAccess, Restic, read_password
+from skiff.backup.repository import Backups, cluster_id_of
+from skiff.backup.restic import read_password
 from skiff.backup.schedules import backup_lock
+from skiff.commands import backup_printing
 from skiff.commands.backup_old_forms import BackupGroup
 from skiff.commands.backup_schedule import schedule_group
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
-from skiff.commands.repository_options import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
+from skiff.commands.repository_options import (
+    PASSWORD_FILE,
+    REPOSITORY,
+    SCHEDULE,
+    exit_if_incomplete,
+    named_repository,
+    open_backups,
+)
 from skiff.commands.token import require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
-from skiff.node.config import backup_schedule, settings
+from skiff.node.config import backup_schedule, node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host.file_permissions import untrusted_writer
+from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
-from skiff.storage import cluster, cluster_backup, schedule
-from skiff.storage.volume_backups import list_worker_backups
+from skiff.storage import backup_deletion, cluster, cluster_backup, schedule
+from skiff.storage.verification import Options
 
 
 @click.group(cls=BackupGroup, short_help="Back up the datastore, keys, volumes and images.")
 def backup() -> None:
-    """Create, schedule, list and verify backups. `skiff restore` restores them.
+    """Create, schedule, list, verify and delete backups. `skiff restore` restores them.
 
     A file gets the datastore, keys and settings, unencrypted, but no volumes. A restic repository also gets the volumes
     and locally built images, incrementally and encrypted.
@@ -71,95 +76,165 @@ backup.add_command(schedule_group)
 @STATE_DIR
 @REPOSITORY
 @PASSWORD_FILE
-def create(file: Path | None, state_dir: Path, repository: str, password_file: Path | None) -> None:
-    """Back up the running cluster now.
+@SCHEDULE
+def create(file: Path | None, state_dir: Path, repository: str, password_file: Path | None, schedule_name: str) -> None:
+    """Back up the running cluster now. Run this on a control-plane node.
 
-    By default, this runs the schedule's backup: of all nodes, or on a worker of that one.
-    With FILE, it writes the datastore and keys there. With --repository, it makes one backup of this node,
-    which never expires.
+    All nodes are backed up to the schedule's repository, or to --repository. Such a backup stays until you delete it,
+    and does not affect the schedule. With FILE, this writes only the datastore and keys there.
 
     Pods that write to their volumes are paused for a moment, so that the backup is crash-consistent.
     Exit code 3 means that a backup was written, but is incomplete or inconsistent; the output says why.
     """
-    layout = Layout.of(state_dir)
     report = ProgressPrinter(SystemClock()).report
-    if file and repository:
+    if file and (repository or schedule_name):
         fail("pass either FILE or --repository", 2)
-    access = _named_repository(repository, password_file)
+    access = named_repository(repository, password_file, schedule_name)
+    layout, config = require_control_plane(state_dir)
     try:
         if file:
-            _write_file(*require_control_plane(state_dir), file, report)
-        elif access:
-            _back_up_once(layout, access, report)
-        else:
-            exit_if_incomplete("backup", cluster_backup.run_schedule(layout, report))
+            _write_file(layout, config, file, report)
+            return
+        if access:
+            schedule.check_location(layout, access.location)
+        start = partial(cluster_backup.start, spec=BackupSpec(schedule=schedule_name), access=access)
+        problems = cluster.run(layout, report, start)
     except OSError as error:
         fail(f"{file or 'the backup'} cannot be written: {error}")
+    report("a manual backup does not expire; `skiff backup delete` removes it")
+    exit_if_incomplete("backup", problems)
 
 
 @backup.command("list")
 @STATE_DIR
 @REPOSITORY
 @PASSWORD_FILE
+@SCHEDULE
 @click.option("--files", is_flag=True, help="List this node's scheduled backup files instead.")
-def list_backups(state_dir: Path, repository: str, password_file: Path | None, files: bool) -> None:
-    """List the backups in the schedule's repository, or in --repository.
+def list_backups(state_dir: Path, repository: str, password_file: Path | None, schedule_name: str, files: bool) -> None:
+    """List the backups in the schedules' repositories, or in --repository, with the newest last.
 
     A node that has no such schedule lists its backup files.
     """
     layout = Layout.of(state_dir)
-    if files and repository:
+    if files and (repository or schedule_name):
         fail("pass either --files or --repository", 2)
-    access = _named_repository(repository, password_file)
-    if access is None and not files and (stored := schedules.load(layout)):
-        access = stored.access
-    if access:
-        _list_repository(layout, access, ProgressPrinter(SystemClock(), to_stderr=True).report)
-    else:
+    access = named_repository(repository, password_file, schedule_name)
+    backups = None if files else open_backups(layout, access, schedule_name, _warn)
+    if backups is None or not backups.repositories:
         _list_files(layout)
         if not files:
-            click.echo("These are only the backup files; pass --repository for the backups in one.", err=True)
+            _warn("These are only this node's backup files; pass --repository, or run this on a control-plane node.")
+        return
+    found = backups.list(with_workers=True)
+    backup_printing.print_list(found, SystemClock().now())
+    clusters = sorted({manifest.clusterId for manifest in (*found, *backups.known)})
+    exit_if_incomplete("list", [*backups.problems, *(line for c in clusters for line in backups.describe_missed(c))])
 
 
 @backup.command()
-@click.argument("snapshot", metavar="[ID]", default="")
+@click.argument("identifier", metavar="[ID]", required=False)
 @STATE_DIR
 @REPOSITORY
 @PASSWORD_FILE
+@SCHEDULE
+@click.option("--output", "-o", type=click.Choice(["json"]), help="Print the whole manifest, with full snapshot IDs.")
+def show(
+    identifier: str | None,
+    state_dir: Path,
+    repository: str,
+    password_file: Path | None,
+    schedule_name: str,
+    output: str | None,
+) -> None:
+    """Show the nodes and volumes in a backup, and why any are missing. The default is the newest backup."""
+    backups = _require_backups(Layout.of(state_dir), repository, password_file, schedule_name)
+    manifest = _newest(backups, Layout.of(state_dir)) if identifier is None else backups.find(identifier)
+    if output:
+        click.echo(msgspec.json.format(msgspec.json.encode(manifest)))
+    else:
+        backup_printing.print_manifest(manifest, SystemClock().now())
+
+
+@backup.command()
+@click.argument("identifier", metavar="[ID]", required=False)
+@STATE_DIR
+@REPOSITORY
+@PASSWORD_FILE
+@SCHEDULE
 @click.option(
     "--scratch-dir",
     type=click.Path(path_type=Path, file_okay=False, exists=True),
     help="Where to restore to. Default: the volumes' disk.",
 )
 def verify(
-    snapshot: str, state_dir: Path, repository: str, password_file: Path | None, scratch_dir: Path | None
+    identifier: str | None,
+    state_dir: Path,
+    repository: str,
+    password_file: Path | None,
+    schedule_name: str,
+    scratch_dir: Path | None,
 ) -> None:
     """Restore a backup to scratch space as a test, and compare its checksums.
 
-    ID is from `skiff backup list`; the default is the newest backup. Without any arguments, a control-plane node
-    has all nodes of the cluster's schedule do this.
+    ID is from `skiff backup list`; the default is the newest backup. This control-plane node reads the parts of all
+    nodes. What does not fit on its disk is compared without being stored.
     """
-    layout = Layout.of(state_dir)
     report = ProgressPrinter(SystemClock()).report
-    if not re.fullmatch("[0-9a-f]*", snapshot):
-        fail(f"{snapshot!r} is not a backup's ID; only backups in a repository can be verified", 2)
+    if identifier is not None and not re.fullmatch("[0-9a-f]+", identifier):
+        fail(f"{identifier!r} is not a backup's ID; only backups in a repository can be verified", 2)
     if scratch_dir is not None and untrusted_writer(scratch_dir.absolute()):
         fail("--scratch-dir needs a directory that only root can change, such as one from `mktemp -d`", 2)
-    access = _named_repository(repository, password_file)
-    if access is None and not (snapshot or scratch_dir) and schedule.can_coordinate(layout):
-        problems = cluster.run(layout, report, partial(cluster_backup.start, spec=BackupSpec(verify=True)))
+    layout, _ = require_control_plane(state_dir)
+    backups = _require_backups(layout, repository, password_file, schedule_name)
+    manifest = backups.find(identifier) if identifier else _newest(backups, layout)
+    if launch.supervisor_pid(layout):
+        access, options = backups.repositories[manifest.repository].access(), Options(manifest.id, scratch_dir)
+        start = partial(cluster_backup.start, spec=BackupSpec(verify=True), access=access, options=options)
+        problems = list(dict.fromkeys([*backups.problems, *cluster.run(layout, report, start)]))
     else:
-        _, attempt = rehearsal.verify(layout, access, snapshot, scratch_dir, report)
-        problems = attempt.problems + attempt.warnings
+        problems = rehearsal.verify(layout, backups, manifest.id, scratch_dir, report).problems
     exit_if_incomplete("backup or its verification", problems)
-    report("everything in the backup was restored and matches its checksums")
+    report("everything in the backup was read back and matches its checksums")
+
+
+@backup.command()
+@click.argument("identifiers", metavar="ID...", nargs=-1, required=True)
+@STATE_DIR
+@REPOSITORY
+@PASSWORD_FILE
+@SCHEDULE
+@YES
+def delete(
+    identifiers: tuple[str, ...],
+    state_dir: Path,
+    repository: str,
+    password_file: Path | None,
+    schedule_name: str,
+    yes: bool,
+) -> None:
+    """Permanently delete backups of this cluster, and free their space.
+
+    The ID of a backup that has vanished acknowledges its loss.
+    """
+    layout, _ = require_control_plane(state_dir)
+    backups = _require_backups(layout, repository, password_file, schedule_name)
+    deletion = backup_deletion.plan(backups, cluster_id_of(layout), identifiers)
+    if deletion.backups:
+        backup_printing.print_list(deletion.backups, SystemClock().now())
+    for line in deletion.notes:
+        click.echo(line)
+    if not yes:
+        confirm_deletion("Delete these backups?")
+    report = ProgressPrinter(SystemClock()).report
+    exit_if_incomplete("deletion", cluster.run(layout, report, partial(backup_deletion.run, backups, deletion)))
 
 
 @backup.command("worker-password")
 @click.argument("node")
 @PASSWORD_FILE
 def worker_password(node: str, password_file: Path | None) -> None:
-    """Print the password of a worker's repository.
+    """Print the password of a worker's repository, to read that with restic.
 
     It is derived from the main password, so no cluster is needed.
     Never copy that to a worker: it opens the cluster's keys.
@@ -174,13 +249,21 @@ def write_scheduled_file(state_dir: Path) -> None:
     _run_file_schedule(*require_control_plane(state_dir), ProgressPrinter(SystemClock()).report)
 
 
-def _named_repository(location: str, password_file: Path | None) -> RepositoryAccess | None:
-    """Returns the repository of the flags, or None if they name none."""
-    if location:
-        return RepositoryAccess.from_flags(location, password_file)
-    if click.get_current_context().get_parameter_source("password_file") is ParameterSource.COMMANDLINE:
-        fail("--password-file needs --repository", 2)
-    return None
+def _warn(text: str) -> None:
+    click.echo(text, err=True)
+
+
+def _require_backups(layout: Layout, repository: str, password_file: Path | None, schedule_name: str) -> Backups:
+    backups = open_backups(layout, named_repository(repository, password_file, schedule_name), schedule_name, _warn)
+    if not backups.repositories:
+        fail("this node has no backup schedule; pass --repository and --password-file")
+    return backups
+
+
+def _newest(backups: Backups, layout: Layout) -> Manifest:
+    last = {manifest.clusterId: manifest for manifest in backups.list()}
+    own = last.get(node_state.load(layout).cluster_id)
+    return copy_choice.choose_backup([own] if own else list(last.values()), "pass an ID")
 
 
 def _write_file(layout: Layout, config: ClusterSettings, file: Path, report: Reporter) -> None:
@@ -224,15 +307,6 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, report: Reporter
         retention.rotate_files(planned, clock.now())
 
 
-def _back_up_once(layout: Layout, access: RepositoryAccess, report: Reporter) -> None:
-    restic = Restic(access, layout.backup_cache / "restic", report)
-    schedule.check_location(layout, access.location)
-    with backup_lock(layout, report):
-        run = BackupRun(settings.require(layout), layout, restic, report)
-        report(f"backup {run.run()[:8]} is in {access}")
-    exit_if_incomplete("backup", run.problems)
-
-
 def _list_files(layout: Layout) -> None:
     directories = {layout.auto_backups}
     rows = []
@@ -246,32 +320,5 @@ def _list_files(layout: Layout) -> None:
         except archive.BackupArchiveError:
             rows.append((str(path), "-", "damaged"))
     print_table([("FILE", "CLUSTER", "NOTES"), *rows])
-    if layout.backup_repository.exists():
+    if layout.backup_credentials.exists():
         click.echo("These are only the backup files; omit --files for the backups with volumes.", err=True)
-
-
-def _list_repository(layout: Layout, access: RepositoryAccess, report: Reporter) -> None:
-    restic = Restic(access, None, report)
-    damaged = repository_check.load(layout, access).damaged_backups
-    backups = catalog.parse(restic.snapshots())
-    problems = [f"snapshot {snapshot} is unreadable" for snapshot in restic.unreadable_snapshots]
-    if not worker_passwords.worker_name_from_password(access.password):
-        try:
-            backups += cluster.run(layout, report, partial(list_worker_backups, access=access, problems=problems))
-        except (CommandError, KubeConfigError):  # as on a new host
-            click.echo("The backups of workers are only listed on a running control-plane node.", err=True)
-    rows = [
-        (
-            entry.id[:8],
-            timestamps.format(entry.time),
-            entry.cluster_id[:8],
-            entry.node,
-            "yes" if entry.has_datastore else "no",
-            ",".join([*sorted(entry.defects), *([retention.DAMAGED] if entry.id in damaged else [])]) or "-",
-            ",".join(sorted(f"{claim}({entry.volume(name)})" for name, claim in entry.volumes.items())) or "-",
-        )
-        for entry in sorted(backups, key=lambda backup: backup.time)
-    ]
-    header = "SNAPSHOT", "TIME", "CLUSTER", "NODE", "DATASTORE", "NOTES", "VOLUMES"
-    print_table([header, *([escape_control_chars(cell) for cell in row] for row in rows)])  # workers write their tags
-    exit_if_incomplete("list", problems)

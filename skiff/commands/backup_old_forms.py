@@ -78,8 +78,8 @@ def _subcommand(given: Mapping[str, Any], paths: Sequence[str]) -> tuple[list[st
     if not repository:
         return ["schedule", "files", *paths], ["every", "keep"]
     if given["every"] == "never":
-        return ["schedule", "off"], ["this-node"]
-    return ["schedule", "set"], [name for name in given if name != "state-dir"]
+        return ["schedule", "off"], []
+    return ["schedule", "set"], [name for name in given if name != "state-dir" and f"--{name}" in _VALUES]
 
 
 def _is_from_supervisor(arguments: Sequence[str]) -> bool:

@@ -12,23 +12,26 @@ import click
 from msgspec.structs import replace
 
 from apimachinery import timestamps
+from apimachinery.names import dns1123_label
 from component_base.clock import SystemClock
 from component_base.durations import format_duration
-from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS
+from contracts.backup_manifests import Manifest
+from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS, BackupSpec
 from skiff.backup import (
     attempts,
+    credentials,
     file_destination,
-    inventory,
+    legacy_schedule,
     retention,
     schedule_changes,
-    schedules,
     storage_variables,
 )
+from skiff.backup.credentials import StoredSchedule
 from skiff.backup.restic import RepositoryAccess
-from skiff.backup.schedules import RepositorySchedule
-from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail, single_option
 from skiff.commands.repository_options import REPOSITORY, exit_if_incomplete
 from skiff.commands.token import parse_duration_flag, require_control_plane
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import settings
 from skiff.node.config.backup_schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule, ScheduleChange
@@ -36,16 +39,11 @@ from skiff.node.config.settings import Layout
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
 from skiff.storage import cluster, cluster_backup, schedule
-from skiff.storage.retention_changes import Impact
 from skiff.storage.schedule_update import ScheduleUpdate
 
 _FILE = click.Path(dir_okay=False, exists=True)
 _KEEP = click.option("--keep", type=click.IntRange(1), help=f"Number of backups to keep. At first: {DEFAULT_KEEP}.")
-_SCOPE = click.option(
-    "--this-node/--all-nodes",
-    default=None,
-    help="This node's own schedule, or the cluster's. Default: its own on a worker or if it has one.",
-)
+_NAME = single_option("--name", default="", help="The schedule. Default: the only one, or else `default`.")
 
 
 def _keep_option(name: str, periods: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
@@ -61,111 +59,116 @@ def schedule_group() -> None:
 @schedule_group.command()
 @STATE_DIR
 def show(state_dir: Path) -> None:
-    """Print the schedules that apply to this node."""
-    layout = Layout.of(state_dir)
-    config = settings.require(layout)
-    if config.role != "worker":
-        files = config.backup_schedule(layout)
-        _print_settings("Backup files of this node", _describe_files(layout, files) if files else {"every": "never"})
-        update = ScheduleUpdate(layout, False, click.echo)
-        shared = update.current if update.exists else None
-        title = "Backups of all nodes" + (" (turned off)" if update.is_suspended else "")
-        _print_settings(title, _describe(shared) if shared else {"every": "never"})
-    stored = schedules.load(layout)
-    if config.role == "worker" or (stored and stored.is_own):
-        title = "This node's own backups" if stored and stored.is_own else "This node's part of the cluster's backups"
-        _print_settings(title, _describe(stored) if stored else {"every": "never"})
-    if stored and stored.pending:
-        click.echo(schedules.pending_warning(stored.pending), err=True)
+    """Print the cluster's schedules, and this control-plane node's schedule of backup files."""
+    layout, config = require_control_plane(state_dir)
+    files = config.backup_schedule(layout)
+    _print_settings("Backup files of this node", _describe_files(layout, files) if files else {"every": "never"})
+    schedules, stored = cluster.run(layout, click.echo, schedule.read_all), credentials.repositories(layout)
+    for name, found in schedules.items():
+        values = {key: value for key, value in schedule_changes.describe(found.spec).items() if value != "none"}
+        if access := stored.get(found.spec.repository):
+            values["variables"] = ", ".join(sorted(access.environment)) or "none"
+        else:
+            values["password"] = "not on this node"
+        _print_settings(f"Backups of all nodes, schedule {name}{' (turned off)' * found.spec.suspend}", values)
+    if not schedules:
+        _print_settings("Backups of all nodes", {"every": "never"})
 
 
 @schedule_group.command("set")
 @STATE_DIR
+@_NAME
 @REPOSITORY
 @click.option("--password-file", type=_FILE, help="File with the repository's password.")
 @click.option("--environment-file", type=_FILE, help="File with all storage credentials, as lines of NAME=VALUE.")
 @click.option("--every", metavar="TIME", help="Interval between backups. At first: 24h.")
+@click.option("--at", metavar="HH:MM", help="Back up at this time of each day instead.")
+@click.option("--cron", metavar="EXPRESSION", help="Back up at these times instead, as in a CronJob.")
+@click.option("--time-zone", metavar="ZONE", help="For --at and --cron, such as Europe/Berlin. At first: this host's.")
 @_KEEP
 @_keep_option("daily", "days")
 @_keep_option("weekly", "weeks")
 @_keep_option("monthly", "months")
 @click.option(
-    "--share-storage-credentials/--no-share-storage-credentials",
+    "--expire/--no-expire",
     default=None,
-    help="Whether workers get this node's credentials for S3 and the like. At first: yes.",
+    help="Whether old backups are removed. Turn it off for storage that forbids deletion. At first: yes.",
 )
-@_SCOPE
+@click.option("--verify-every", metavar="TIME", help="Interval between test restores, or `never`. At first: never.")
 @YES
-def set_schedule(state_dir: Path, this_node: bool | None, yes: bool, every: str | None, **flags: Any) -> None:
-    """Create or change the schedule of backups to a repository.
+def set_schedule(state_dir: Path, name: str, yes: bool, **flags: Any) -> None:
+    """Create or change a schedule of backups to a repository. Run this on a control-plane node.
 
-    On a control-plane node it covers all nodes, also those that join later. An omitted flag keeps its stored value.
+    It covers all nodes, also those that join later. An omitted flag keeps its stored value.
     If backups would expire by the change, they are named, and you are asked. A new repository gets a backup at once.
 
     Only with --repository are credentials taken from the environment: $RESTIC_PASSWORD_FILE, $RESTIC_PASSWORD and the
     variables of its backend. That flag also turns the schedule on again.
 
     \b
-    skiff backup schedule set --repository /mnt/nas/skiff --password-file pw --keep-monthly 12
-    skiff backup schedule set --every 12h
+    skiff backup schedule set --repository /mnt/nas/skiff --password-file pw --at 03:30 --keep-monthly 12
+    skiff backup schedule set --name offsite --repository s3:https://HOST/BUCKET --password-file pw --every 168h
     """
-    layout = Layout.of(state_dir)
-    report = ProgressPrinter(SystemClock()).report
-    if every == "never":
-        fail("--every: `skiff backup schedule off` turns the schedule off", 2)
-    change = ScheduleChange(every=None if every is None else format_duration(_parse_interval(every)), **flags)
-    if change == ScheduleChange(repository="") and this_node is None:
-        fail("pass what is to change; see `skiff backup schedule set --help`", 2)
-    update = ScheduleUpdate(layout, _is_own(layout, this_node), report)
-    if update.is_own and change.share_storage_credentials is not None:
-        fail("--share-storage-credentials applies only to the cluster's schedule", 2)
-    if update.is_own and update.stored and not update.stored.is_own and not (this_node or change.repository):
-        fail("this worker follows the cluster's schedule; change that on a control-plane node, or pass --this-node", 2)
-    if update.is_suspended and not change.repository and update.stored and update.stored.is_own:
-        fail("the cluster's schedule is off, and would replace this node's own; pass --repository to turn it on")
+    report, change = ProgressPrinter(SystemClock()).report, ScheduleChange(**flags)
+    _check_change(name, change)
+    layout, _ = require_control_plane(state_dir)
+    update = ScheduleUpdate(layout, name, report)
     planned = update.plan(change, os.environ if change.repository else {})
     _check_not_configured(layout, update, planned)
     if not (change.repository or change.environment_file):
         _report_ignored_variables(planned.access, report)
     # Only a command that names a retention confirms one.
-    may_ask = bool(change.retention) or update.is_own or not update.has_password(planned)
-    update.commit(planned, partial(_confirm_impact, yes) if may_ask else None, is_named=bool(change.repository))
-    if update.is_suspended and not change.repository:
+    may_ask = bool(change.retention) or not update.has_password(planned)
+    update.commit(planned, partial(_confirm_backups, yes) if may_ask else None, is_named=bool(change.repository))
+    if planned.spec.suspend and not change.repository:
         report("the schedule stays off; pass --repository to turn it on")
+        return
+    kept = f"the last {planned.spec.keep} are kept" if planned.spec.expire else "none expires"
+    report(f"all nodes are scheduled {schedule_changes.describe_timing(planned.spec)}; {kept}")
+    if update.has_backups:  # another one would displace the oldest
+        problems = cluster.run(layout, report, partial(schedule.distribute, name=update.name))
+        exit_if_incomplete("change, which the next backup passes on again,", problems)
     else:
-        _start(layout, update, planned, report)
+        report("the first backup runs now")
+        _run_now(layout, update.name, report)
+
+
+@schedule_group.command("run")
+@STATE_DIR
+@_NAME
+def run_now(state_dir: Path, name: str) -> None:
+    """Make a schedule's next backup now.
+
+    Unlike one of `skiff backup create`, it expires, lets older ones expire, and restarts the schedule's interval.
+    """
+    _run_now(require_control_plane(state_dir)[0], name, ProgressPrinter(SystemClock()).report)
 
 
 @schedule_group.command()
 @STATE_DIR
-@_SCOPE
+@_NAME
 @YES
-def off(state_dir: Path, this_node: bool | None, yes: bool) -> None:
-    """Turn off the backups to the repository, and remove its credentials from the nodes.
+def off(state_dir: Path, name: str, yes: bool) -> None:
+    """Turn off a schedule, and remove its credentials from the nodes. Its backups and settings stay.
 
-    Existing backups stay, and so do the settings of the cluster's schedule.
-    A node whose own schedule ends follows the cluster's. If that may keep fewer backups, you are asked.
+    On a worker, this removes the schedule and credentials that an earlier version has stored there.
     """
     layout = Layout.of(state_dir)
-    report = ProgressPrinter(SystemClock()).report
-    stored, is_own = schedule.load_unless_damaged(layout), _is_own(layout, this_node)
-    if not is_own:
-        cluster.run(layout, report, cluster_backup.turn_off)
-        click.echo("Scheduled backups to the repository are off; existing backups stay.")
-    elif stored and schedule.can_coordinate(layout):  # no other node may be able to
-        fail("this node has no schedule of its own; without --this-node, this ends that of the cluster")
-    else:
-        schedule.check_password_is_spare(layout)
-        if stored and stored.is_own and _may_keep_fewer_in_cluster(layout, stored):
-            click.echo(f"The cluster's retention may then delete older backups of this node in {stored.access}.")
-            if not yes:
-                confirm_deletion("Turn this node's own schedule off?")
-        click.echo("This node's own schedule is off; it follows the cluster's, if there is one.")
-    if is_own or not (stored and stored.is_own):
-        with schedules.backup_lock(layout, report):
-            layout.backup_repository.unlink(missing_ok=True)
-    if settings.require(layout).backup:
-        click.echo("warning: the next start turns them on again, unless you remove `backup` from config.yaml", err=True)
+    config = settings.require(layout)
+    if config.role == "worker" and not name and (stored := legacy_schedule.load(layout)) and stored.is_own:
+        click.echo(f"This removes the password for {stored.access}; `skiff backup worker-password` derives it again.")
+        if not yes:
+            confirm_deletion("Remove this node's own schedule?")
+        legacy_schedule.remove(layout)
+        click.echo("Its backups stay. Rotate the storage credentials that this node had, or withdraw its mount.")
+        return
+    require_control_plane(state_dir)
+    problems = cluster.run(layout, ProgressPrinter(SystemClock()).report, partial(schedule.turn_off, name=name))
+    click.echo("Scheduled backups to the repository are off; existing backups stay.")
+    for problem in problems:
+        click.echo(f"warning: a node may keep its credentials until you run this again: {problem}", err=True)
+    if config.backup:
+        click.echo("warning: the next start turns on the schedules of `backup` in config.yaml again", err=True)
 
 
 @schedule_group.command()
@@ -231,33 +234,31 @@ def _files_expired_by_change(layout: Layout, current: BackupSchedule, planned: B
     return [str(path) for path in expired if path not in anyway]
 
 
-def _may_keep_fewer_in_cluster(layout: Layout, own: RepositorySchedule) -> bool:
-    """Returns whether the cluster's schedule may remove backups that this node's own keeps."""
-    config = settings.require(layout)
-    if config.role == "worker":  # it may not read that schedule
-        return True
-    spec = inventory.call_api(config, layout, schedule.read)
-    if spec is None or spec.suspend or spec.repository != str(own.access):
-        return False
-    return not schedule.for_node(spec, own).retention.covers(own.retention)
+def _check_change(name: str, change: ScheduleChange) -> None:
+    if change.every == "never":
+        fail("--every: `skiff backup schedule off` turns the schedule off", 2)
+    if change == ScheduleChange(repository=""):
+        fail("pass what is to change; see `skiff backup schedule set --help`", 2)
+    if name and dns1123_label(name):
+        fail("--name: use lowercase letters, digits and hyphens", 2)
+    try:
+        change.validate()
+    except CommandError as error:
+        fail(str(error), 2)
 
 
-def _is_own(layout: Layout, this_node: bool | None) -> bool:
-    """Returns whether a command applies to this node's own schedule."""
-    if this_node is False:
-        require_control_plane(layout.state)
-        return False
-    stored = schedule.load_unless_damaged(layout)
-    return bool(this_node or settings.require(layout).role == "worker" or (stored and stored.is_own))
+def _run_now(layout: Layout, name: str, report: Reporter) -> None:
+    spec = BackupSpec(schedule=name, scheduled=True)
+    exit_if_incomplete("backup", cluster.run(layout, report, partial(cluster_backup.start, spec=spec)))
 
 
-def _check_not_configured(layout: Layout, update: ScheduleUpdate, planned: RepositorySchedule) -> None:
+def _check_not_configured(layout: Layout, update: ScheduleUpdate, planned: StoredSchedule) -> None:
     """Exits if this node's next start would undo the change."""
-    if not (keys := settings.require(layout).backup):
+    if (change := ScheduleChange.parse_all(settings.require(layout).backup or {}).get(update.name)) is None:
         return
-    change = ScheduleChange.parse(keys)
-    configured = schedule_changes.apply(planned, change, RepositoryAccess.of(change.repository or "", "", {}))
-    undone = schedule_changes.describe_difference(*map(schedule_changes.describe, (planned, configured)))
+    location = str(RepositoryAccess.of(change.repository or "", "", {}))
+    configured = change.apply(replace(planned.spec, repository=location), "UTC", SystemClock().now())
+    undone = schedule_changes.describe_difference(*map(schedule_changes.describe, (planned.spec, configured)))
     if not undone and update.current and planned.access != update.current.access:
         with suppress(OSError):  # then a start changes nothing
             access = update.plan(change, {}).access
@@ -265,9 +266,9 @@ def _check_not_configured(layout: Layout, update: ScheduleUpdate, planned: Repos
                 undone.append("password-file")
             if change.environment_file and access.environment != planned.access.environment:
                 undone.append("environment-file")
-    if undone or planned.is_chosen:
+    if undone:
         fail(
-            f"nothing was changed, since the next start would undo it ({'; '.join(undone) or '--this-node'}); "
+            f"nothing was changed, since the next start would undo it ({'; '.join(undone)}); "
             "change `backup` in config.yaml and run `skiff up`, or remove that setting with `skiff up --backup=`"
         )
 
@@ -278,9 +279,8 @@ def _report_ignored_variables(access: RepositoryAccess, report: Reporter) -> Non
         report(f"warning: to store {', '.join(names)} from your environment, also pass --repository")
 
 
-def _confirm_impact(yes: bool, impact: Impact) -> None:
-    lines = [f"{backup.id[:8]}  {timestamps.format(backup.time)}  node {backup.node}" for backup in impact.backups]
-    _confirm_expiry(yes, lines + [f"possibly others: {error}" for error in impact.errors])
+def _confirm_backups(yes: bool, backups: Sequence[Manifest]) -> None:
+    _confirm_expiry(yes, [f"{backup.short_id}  {timestamps.format(backup.time)}" for backup in backups])
 
 
 def _confirm_expiry(yes: bool, backups: Sequence[str]) -> None:
@@ -288,23 +288,6 @@ def _confirm_expiry(yes: bool, backups: Sequence[str]) -> None:
         click.echo("\n  ".join(["With this retention, the next backup deletes these:", *backups]))
         if not yes:
             confirm_deletion("Change the schedule?")
-
-
-def _start(layout: Layout, update: ScheduleUpdate, planned: RepositorySchedule, report: Reporter) -> None:
-    """Puts a changed schedule into effect. An extra backup would displace an old one, so only the first runs now."""
-    scope = "this node is" if update.is_own else "all nodes are"
-    report(f"{scope} scheduled every {format_duration(planned.every_seconds)}; the last {planned.keep} are kept")
-    try:
-        if not planned.last or update.is_repository_empty:
-            report("the first backup runs now")
-            exit_if_incomplete("backup", cluster_backup.run_schedule(layout, report))
-        elif not update.is_own:
-            problems = cluster.run(layout, report, cluster_backup.distribute)
-            exit_if_incomplete("change, which the next backup passes on again,", problems)
-    finally:
-        if update.is_own:
-            with workflow.lock(layout, report):
-                _reload_schedules(layout)
 
 
 def _parse_interval(every: str) -> float:
@@ -318,10 +301,6 @@ def _reload_schedules(layout: Layout) -> None:
     """Restarts the supervisor, which reads the schedules when it starts. Components keep running."""
     if launch.supervisor_pid(layout):
         asyncio.run(launch.replace_supervisor(layout, SystemClock()))
-
-
-def _describe(planned: RepositorySchedule) -> dict[str, str]:
-    return schedule_changes.describe(planned) | {"variables": ", ".join(sorted(planned.access.environment)) or "none"}
 
 
 def _describe_files(layout: Layout, planned: BackupSchedule) -> dict[str, str]:

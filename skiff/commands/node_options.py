@@ -149,5 +149,6 @@ BACKUP = click.option(
     metavar="KEY=VALUE",
     callback=lambda _context, _option, values: dict(v.partition("=")[::2] for v in values if v) if values else None,
     help="Back up all nodes to a restic repository; may be repeated. Keys: repository, password-file, "
-    "environment-file, every, keep, keep-daily, keep-weekly, keep-monthly, share-storage-credentials.",
+    "environment-file, every, at, cron, time-zone, keep, keep-daily, keep-weekly, keep-monthly, expire, "
+    "verify-every. NAME.KEY belongs to an additional schedule.",
 )

@@ -1,11 +1,24 @@
 """The flags and the exit code that all commands with a restic repository share."""
 
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
-from skiff.backup.restic import INCOMPLETE
-from skiff.commands.conventions import fail
+from kubeclient.kubeconfig import KubeConfigError
+from skiff.backup import credentials
+from skiff.backup.repository import Backups
+from skiff.backup.restic import INCOMPLETE, RepositoryAccess
+from skiff.commands.conventions import fail, single_option
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
+from skiff.node.supervisor import launch
+from skiff.node.workflow import Reporter
+from skiff.storage import cluster, schedule, volume_backups
 
 REPOSITORY = click.option(
     "--repository",
@@ -19,6 +32,58 @@ PASSWORD_FILE = click.option(
     envvar="RESTIC_PASSWORD_FILE",
     help="File with the repository's password. Default: $RESTIC_PASSWORD_FILE or $RESTIC_PASSWORD.",
 )
+SCHEDULE = single_option(
+    "--schedule", "schedule_name", default="", metavar="NAME", help="Use this schedule's repository."
+)
+#: Backups are needed most while the API has no quorum.
+API_SECONDS = 20.0
+
+
+def _parse_copies(_context: click.Context, _option: click.Parameter, values: Sequence[str]) -> dict[str, str]:
+    copies = dict(value.partition("=")[::2] for value in values)
+    if len(copies) < len(values) or not all("/" in claim and copy for claim, copy in copies.items()):
+        raise click.BadParameter("pass NAMESPACE/PVC=COPY, once for each PVC")
+    return copies
+
+
+USE = click.option(
+    "--use",
+    "copies",
+    multiple=True,
+    metavar="NAMESPACE/PVC=COPY",
+    callback=_parse_copies,
+    help="Take this backup, replica or trash entry for a PVC. If the choice is doubtful, the command lists them.",
+)
+
+
+def named_repository(location: str, password_file: Path | None, schedule_name: str) -> RepositoryAccess | None:
+    """Returns the repository of --repository, or None without that flag."""
+    if location and schedule_name:
+        fail("pass either --repository or --schedule", 2)
+    if location:
+        return RepositoryAccess.from_flags(location, password_file)
+    if click.get_current_context().get_parameter_source("password_file") is ParameterSource.COMMANDLINE:
+        fail("--password-file needs --repository", 2)
+    return None
+
+
+def open_backups(layout: Layout, access: RepositoryAccess | None, schedule_name: str, report: Reporter) -> Backups:
+    """Returns the backups in a repository, in that of a schedule, or in those of all. Also works without the API."""
+    if schedule_name:
+        entry = credentials.load(layout).get(schedule_name)
+        spec = entry.spec if entry else cluster.run(layout, report, partial(schedule.require, name=schedule_name)).spec
+        if (access := credentials.repositories(layout).get(spec.repository)) is None:
+            fail(f"this node has no password for {spec.repository}; pass --repository and --password-file")
+    accesses = [access] if access else []
+
+    async def query(api: cluster.Cluster) -> Backups:
+        async with asyncio.timeout(API_SECONDS):
+            return await volume_backups.open_backups(api, accesses)
+
+    with suppress(CommandError, KubeConfigError, OSError):
+        if launch.supervisor_pid(layout):
+            return cluster.run(layout, report, query)
+    return Backups(accesses or list(credentials.repositories(layout).values()), report)
 
 
 def exit_if_incomplete(operation: str, problems: list[str]) -> None:

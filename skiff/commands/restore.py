@@ -1,7 +1,7 @@
 """`skiff restore`: restores a cluster, a node's volumes, or one namespace."""
 
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -11,12 +11,19 @@ import click
 from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from skiff.backup import restore_phases as phases
-from skiff.backup import schedules
-from skiff.backup.restic import RepositoryAccess
+from skiff.backup.repository import prune_lock
 from skiff.backup.restore_context import RestoreOptions
 from skiff.backup.schedules import backup_lock
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail, single_option
-from skiff.commands.repository_options import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
+from skiff.commands.repository_options import (
+    PASSWORD_FILE,
+    REPOSITORY,
+    SCHEDULE,
+    USE,
+    exit_if_incomplete,
+    named_repository,
+    open_backups,
+)
 from skiff.commands.token import call_api, require_control_plane
 from skiff.node import workflow
 from skiff.node.config import settings
@@ -25,6 +32,11 @@ from skiff.node.host import preflight
 from skiff.node.membership import cluster_identity
 from skiff.node.supervisor import launch
 from skiff.storage import claim_restore
+
+_NEEDS_REPOSITORY = (
+    "--snapshot, --use, --node, --volumes-only and --overwrite-volumes need --repository; a file has no volumes. "
+    "For a worker's volumes, run `skiff restore --volumes-only --node NAME` on a control-plane node"
+)
 
 
 @dataclass(frozen=True)
@@ -45,7 +57,7 @@ class RestorePrompts:
         if self.overwrite is not None:
             return self.overwrite
         click.echo("\n  ".join(["These volumes have data:", *claims]))
-        return confirm_or_exit("Overwrite them with the backup's data?", "--overwrite-volumes or --keep-volumes")
+        return confirm_or_exit("Overwrite them with the copies named above?", "--overwrite-volumes or --keep-volumes")
 
 
 def confirm_or_exit(question: str, flags: str) -> bool:
@@ -58,6 +70,19 @@ def confirm_or_exit(question: str, flags: str) -> bool:
     except click.Abort:
         click.echo()
         fail(f"nothing was changed, since this needs confirmation; pass {flags}")
+
+
+def _check_flags(namespace: str | None, has_repository: bool, flags: dict[str, Any]) -> None:
+    if flags["snapshot"] == "":  # an unset shell variable must not select the newest backup
+        fail("--snapshot: the ID is empty", 2)
+    if flags["accept_namespace_labels"] and not namespace:
+        fail("--accept-namespace-labels needs --namespace", 2)
+    if flags["file"] and has_repository:
+        fail("pass either a file or --repository", 2)
+    if flags["node"] and namespace and not flags["volumes_only"]:
+        fail("--node does not go with --namespace or --pvc; --to chooses the node for their volumes", 2)
+    if (namespace or flags["volumes_only"]) and (flags["node_ip"] or flags["volumes_dir"] or flags["restore_keys"]):
+        fail("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
 
 
 def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
@@ -85,7 +110,15 @@ def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
 @STATE_DIR
 @REPOSITORY
 @PASSWORD_FILE
-@click.option("--snapshot", default="", metavar="ID", help="Repository backup to restore. Default: the newest.")
+@SCHEDULE
+@single_option("--snapshot", metavar="ID", help="The backup to restore, from `skiff backup list`. Default: the newest.")
+@USE
+@single_option(
+    "--node",
+    default="",
+    metavar="NAME",
+    help="The control-plane node that a new host replaces. With --volumes-only: the node whose volumes are restored.",
+)
 @single_option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
 @single_option("--pvc", metavar="NAMESPACE/PVC", help="Restore only this PVC into the running cluster.")
 @click.option("--as", "new_name", metavar="NAME", help="Restore the namespace, or the NAMESPACE/PVC, under this name.")
@@ -132,6 +165,7 @@ def restore(
     state_dir: Path,
     repository: str,
     password_file: Path | None,
+    schedule_name: str,
     namespace: str | None,
     overwrite: bool | None,
     yes: bool,
@@ -143,14 +177,14 @@ def restore(
     FILE is from `skiff backup create`, or from `etcdctl snapshot save` on this cluster.
     The current datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
     command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
-    With --namespace or --pvc, the repository defaults to that of the schedule.
+    With --snapshot, --namespace, --pvc or --volumes-only, the repositories default to those of the schedules.
     In a copy from --as, whatever could act on the original is stopped or left out, and listed.
     On a new host, the cluster leaves the original's nodes alone until `skiff join --server` on each adopts it.
     """
     layout = Layout.of(state_dir)
     report = ProgressPrinter(SystemClock()).report
     if resume:
-        if repository or namespace is not None or any(flags.values()):
+        if repository or schedule_name or namespace is not None or any(flags.values()):
             fail("--resume takes no backup; run it after the restore and `skiff up`", 2)
         require_control_plane(state_dir)
         report("resumed" if call_api(layout, cluster_identity.resume) else "nothing is suspended")
@@ -158,23 +192,25 @@ def restore(
     if namespace == "":  # an unset shell variable must not restore the whole cluster
         fail("--namespace: the name is empty", 2)
     namespace = _parse_names(namespace, flags)
-    if flags["accept_namespace_labels"] and not namespace:
-        fail("--accept-namespace-labels needs --namespace", 2)
-    if flags["file"] and repository:
-        fail("pass either a file or --repository", 2)
-    scheduled = schedules.load(layout) if namespace and not (repository or flags["file"]) else None
-    if not (repository or scheduled) and (flags["snapshot"] or flags["volumes_only"] or overwrite):
-        fail("--snapshot, --volumes-only and --overwrite-volumes need --repository; a file has no volumes", 2)
-    if (namespace or flags["volumes_only"]) and (flags["node_ip"] or flags["volumes_dir"] or flags["restore_keys"]):
-        fail("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
+    _check_flags(namespace, bool(repository or schedule_name), flags)
+    flags["snapshot"] = flags["snapshot"] or ""
     try:
-        access = RepositoryAccess.from_flags(repository, password_file) if repository else None
-        access = scheduled.access if scheduled else access
+        access, backups = named_repository(repository, password_file, schedule_name), None
+        if not flags["file"] and (access or schedule_name or namespace or flags["snapshot"] or flags["volumes_only"]):
+            backups = open_backups(layout, access, schedule_name, report)
+            access = next((found.access() for found in backups.repositories.values()), None)
+        if access is None and (
+            overwrite or any(flags[name] for name in ("snapshot", "volumes_only", "copies", "node"))
+        ):
+            fail(_NEEDS_REPOSITORY, 2)
         options = RestoreOptions(repository=access, namespace=namespace or "", overwrite=overwrite, **flags)
-        with backup_lock(layout, report) if layout.run.exists() else nullcontext(), workflow.lock(layout, report):
-            problems = phases.run(
-                layout, options, RestorePrompts(yes, overwrite), report, claim_restore.restore_volumes
-            )
+        with ExitStack() as locks:
+            if layout.run.exists():
+                locks.enter_context(backup_lock(layout, report))
+                locks.enter_context(prune_lock(layout, report, is_reader=True))
+            locks.enter_context(workflow.lock(layout, report))
+            prompts = RestorePrompts(yes, overwrite)
+            problems = phases.run(layout, options, prompts, report, claim_restore.restore_volumes, backups)
     except OSError as error:
         fail(f"cannot restore to {layout.state}: {error}")
     if not problems:

@@ -13,10 +13,18 @@ from contracts import volume_records
 from contracts.storage_operations import TransferSpec, TransferVolume
 from contracts.volume_records import LIVE, Copy
 from kinds.parts import ages
-from skiff.backup.restic import RepositoryAccess
+from skiff.backup.repository import Backups
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
 from skiff.commands.node_options import parse_seconds
-from skiff.commands.repository_options import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
+from skiff.commands.repository_options import (
+    PASSWORD_FILE,
+    REPOSITORY,
+    SCHEDULE,
+    USE,
+    exit_if_incomplete,
+    named_repository,
+    open_backups,
+)
 from skiff.commands.restore import confirm_or_exit
 from skiff.commands.token import require_control_plane
 from skiff.ctl.printing.columns import print_table
@@ -25,7 +33,6 @@ from skiff.storage import node_loss, repair, transfer, volume_pods
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_ready, run
 from skiff.storage.placement import controller_of
-from skiff.storage.volume_backups import Repositories
 
 T = TypeVar("T")
 CLAIM = click.argument("claim", metavar="NAMESPACE/PVC")
@@ -145,13 +152,13 @@ async def _transfer_all(
     specs: Sequence[TransferSpec],
     with_pods: set[str],
     wait: float,
-    repositories: Repositories | None = None,
+    backups: Backups | None = None,
 ) -> list[str]:
     """Runs transfers in turn, and waits for their pods. Returns the problems; raises CommandError if all fail."""
     problems, done = list[str](), []
     for spec in specs:
         try:
-            problems += await transfer.start(cluster, spec, repositories)
+            problems += await transfer.start(cluster, spec, backups)
             done.append([await cluster.volume_of(volume.name) for volume in spec.volumes])
         except CommandError as error:
             problems.append(str(error))
@@ -236,6 +243,8 @@ def replicate(claim: str, destination: str, state_dir: Path) -> None:
 @click.option("--to", "destination", default="", metavar="NODE", help="Where backups are restored. Default: any node.")
 @REPOSITORY
 @PASSWORD_FILE
+@SCHEDULE
+@USE
 @click.option("--dry-run", is_flag=True, help="Only show which copies would be used.")
 @click.option("--yes", "-y", is_flag=True, help="Confirm that NODE is off, without a prompt.")
 @WAIT
@@ -245,29 +254,36 @@ def failover(
     destination: str,
     repository: str,
     password_file: Path | None,
+    schedule_name: str,
+    copies: dict[str, str],
     dry_run: bool,
     yes: bool,
     wait: float,
     state_dir: Path,
 ) -> None:
-    """Restart the applications of a lost NODE from replicas, or from backups where there is none.
+    """Restart the applications of a lost NODE from the newest consistent replicas or backups.
 
     What they wrote since then stays on NODE. If that returns, it keeps those data in its trash until you purge them.
-    The repository defaults to that of the backup schedule.
+    The repositories default to those of the schedules.
+    Where the choice is doubtful, a volume stays until you pass --use.
     """
-    access = RepositoryAccess.from_flags(repository, password_file) if repository else None
+    access = named_repository(repository, password_file, schedule_name)
+    backups = open_backups(require_control_plane(state_dir)[0], access, schedule_name, click.echo)
     problems: list[str] = []
 
     async def plan(cluster: Cluster) -> tuple[list[node_loss.Recovery], set[str]]:
-        await _groups_on(cluster, node)
+        _check_choices(await _groups_on(cluster, node), copies)
         if not dry_run:
             await node_loss.check_not_renewing(cluster, node)
-        recoveries, repositories = list[node_loss.Recovery](), Repositories(cluster, access)
+        recoveries = list[node_loss.Recovery]()
         # Replicas get their room first, since a backup can go to any node.
         for group in sorted(await cluster.groups_on(node), key=lambda group: not any(v.record.replica for v in group)):
             try:
                 if any(volume.is_bound for volume in group):
-                    recovery = await node_loss.plan_recovery(cluster, group, repositories, destination, recoveries)
+                    requested = max(copies.get(str(volume.claim), "") for volume in group)
+                    recovery = await node_loss.plan_recovery(
+                        cluster, group, backups, destination, recoveries, requested
+                    )
                     recoveries.append(recovery)
                     click.echo(recovery.description)
                 else:
@@ -281,7 +297,7 @@ def failover(
     async def apply(cluster: Cluster) -> list[str]:
         await node_loss.declare_off(cluster, node)
         specs = [recovery.spec for recovery in recoveries]
-        return await _transfer_all(cluster, specs, with_pods, wait, Repositories(cluster, access))
+        return await _transfer_all(cluster, specs, with_pods, wait, backups)
 
     recoveries, with_pods = _run(state_dir, plan)
     if not dry_run:
@@ -290,6 +306,14 @@ def failover(
             fail("nothing was changed")
         problems += _run(state_dir, apply)
     exit_if_incomplete("failover", problems)
+
+
+def _check_choices(groups: Sequence[Sequence[Volume]], chosen: dict[str, str]) -> None:
+    if unknown := chosen.keys() - {str(volume.claim) for group in groups for volume in group}:
+        raise CommandError(f"--use: PVC {min(unknown)} is not on this node; see `skiff volumes status`")
+    for group in groups:
+        if len({chosen.get(str(volume.claim)) for volume in group} - {None}) > 1:
+            raise CommandError(f"--use: {describe_claims(group)} belong together; name one copy, for any of them")
 
 
 @click.command(short_help="Choose which copy of a volume is the current one.")

@@ -46,7 +46,9 @@ _TITLES = {
         "(Cluster)?Role(Binding)? (kube-system/|kube-public/)?kubeadm:.*",
         r"(CertificateSigningRequest|PodCertificateRequest|ETCDSnapshotFile\.k3s\.cattle\.io) .*",
     ),
-    "Backups and volume transfers of the source": (r"(ClusterBackup|VolumeTransfer)\.storage\.skiff\.dev .*",),
+    "Backups and volume transfers of the source": (
+        r"(BackupManifest|ClusterBackup|VolumeTransfer)\.storage\.skiff\.dev .*",
+    ),
     REGENERATED: (
         "(CSINode|CSIStorageCapacity|ResourceSlice) .*",
         "Lease kube-node-lease/.*",

@@ -6,7 +6,7 @@ import typing
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 import h11
 import msgspec
@@ -23,7 +23,7 @@ from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
 from skiff.storage import protocol
 from skiff.storage.agent.connection import printable
-from skiff.storage.protocol import Call, Data, Message, Progress, Result
+from skiff.storage.protocol import Call, Data, Message, Progress, Result, StorageRequest
 
 CONNECT_SECONDS = 20.0
 #: How long a local agent may clean up before the coordinator continues without it.
@@ -42,13 +42,17 @@ class UnknownMethodError(AgentError):
     """A node's version of skiff does not have the method."""
 
 
+class Peer(Protocol):
+    async def send(self, message: Message) -> None: ...
+
+
 class Agent:
     """Calls the methods of a node's agent, one at a time. All methods raise AgentError."""
 
     def __init__(self, node: str, stream: BackendStream, report: Reporter) -> None:
         self.node = node
-        #: The agent that gets this one's `Data`, and how many bytes it has got.
-        self.peer: Agent | None = None
+        #: The agent or relay that gets this one's `Data`, and how many bytes it has got.
+        self.peer: Peer | None = None
         self.relayed_bytes = 0
         self._stream = stream
         self._report = report
@@ -71,7 +75,9 @@ class Agent:
         if message.error:
             raise AgentError(f"node {self.node}: {printable(message.error)}")
         try:
-            return msgspec.msgpack.decode(message.value, type=typing.get_type_hints(method)["return"])
+            return msgspec.msgpack.decode(
+                message.value, type=typing.get_type_hints(method, include_extras=True)["return"]
+            )
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             raise AgentError(f"node {self.node} has sent a malformed response: {printable(str(error))}") from error
 
@@ -93,6 +99,8 @@ class Agent:
         while not isinstance(message := await self._receive(), Result):
             if isinstance(message, Data) and self.peer is not None:
                 self.relayed_bytes += len(message.content)
+                await self.peer.send(message)
+            elif isinstance(message, StorageRequest) and self.peer and not isinstance(self.peer, Agent):
                 await self.peer.send(message)
             elif isinstance(message, Progress) and message.text:
                 self._show(message.text)

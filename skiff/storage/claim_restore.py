@@ -1,29 +1,39 @@
-"""Brings back the volumes of `skiff restore --namespace` or `--pvc`, on whichever nodes they are."""
+"""Brings back the volumes of `skiff restore --namespace`, `--pvc` or `--node`, on whichever nodes they are."""
 
+import asyncio
+import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from msgspec.structs import replace
 
-from apimachinery import timestamps
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.local_path_volumes import node_affinity_for
 from contracts.storage_operations import TransferSpec
-from contracts.volume_records import Hold, Repair
+from contracts.volume_records import LIVE, Hold, Repair
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import DELETED
-from skiff.backup import inventory, namespace_restore_plan
-from skiff.backup.catalog import NodeBackup
+from skiff.backup import copy_choice, inventory, namespace_restore_plan
+from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
+from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.backup.restic import Restic
 from skiff.backup.restore_context import RestoreContext, SavedVolume
+from skiff.backup.restore_source import trash_candidate, use_flag
 from skiff.errors import CommandError
 from skiff.storage import transfer
+from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_declared_off, is_ready, run
-from skiff.storage.volume_backups import FoundBackup, Repositories, describe_newer_backup
+from skiff.storage.node_parts import without_credentials
+from skiff.storage.relay.session import relay
+from skiff.storage.volume_backups import recorded_replica
 
 #: How many migrations of a deleted volume are followed.
 MAX_MOVES = 20
+#: Of one node, which may list any number.
+MAX_DELETED = 100
 
 
 @dataclass
@@ -32,21 +42,93 @@ class _Target:
     #: As in the cluster; or if it does not exist there, as it is to be created.
     volume: Volume
     exists: bool
-    has_data: bool = False
-    backup: FoundBackup = field(init=False)
+    #: What it has if nothing is restored: live data, or the entry of the trash from which they return.
+    present: Candidate | None
+    #: The last volume of the saved PVC, and that PVC's other copies.
+    last_volume: str = ""
+    copies: list[Candidate] = field(default_factory=list)
+    #: The copy that it is to get instead of `present`, or why it has none.
+    chosen: Candidate | None = None
+    error: str = ""
+
+    @property
+    def claim(self) -> str:
+        """NAMESPACE/PVC in the backup."""
+        return str(Volume(self.saved.source.body).claim)
+
+    @property
+    def is_renamed(self) -> bool:
+        return len(self.saved.claims) > 1
 
 
 def restore_volumes(context: RestoreContext) -> None:
-    """Restores `context.cluster_volumes`, and adds to `context.problems`. Raises CommandError."""
+    """Restores `context.cluster_volumes`, or those of --node, and adds to `context.problems`. Raises CommandError."""
     targets = run(context.layout, context.report, lambda cluster: _ClaimRestore(cluster, context).locate_all())
-    options = context.options
-    # Data in the trash are newer than the backup, so they are only replaced on request.
-    present = [t for t in targets if t.has_data and (t.exists or options.overwrite or options.snapshot)]
-    present = [t for t in present if options.repository and t.saved.claims.isdisjoint(options.skip_volumes)]
-    if present and context.confirm.overwrite_volumes([str(target.volume.claim) for target in present]):
-        for target in present:
-            target.has_data = False
+    wanted = [target for target in targets if target.saved.claims.isdisjoint(context.options.skip_volumes)]
+    _plan(context, wanted)
+    replaced = [t for t in wanted if t.chosen and (t.present or _may_have_other_copy(t))]
+    if replaced and not context.confirm.overwrite_volumes([str(target.volume.claim) for target in replaced]):
+        for target in replaced:
+            target.chosen = None
     run(context.layout, context.report, lambda cluster: _ClaimRestore(cluster, context).restore_all(targets))
+
+
+def _may_have_other_copy(target: _Target) -> bool:
+    record = target.volume.record
+    return target.exists and (record.replica is not None or record.copy_hold not in (Hold.NONE, Hold.EMPTY))
+
+
+def _plan(context: RestoreContext, targets: Sequence[_Target]) -> None:
+    """Chooses and prints each target's copy. Raises CommandError if the owner has to choose any."""
+    doubts = []
+    for target in targets:
+        try:
+            if choice := _choose(context, target):
+                context.report(f"PVC {target.volume.claim}: {choice}")
+                target.chosen = None if choice.chosen == target.present else choice.chosen
+        except NoCopyError as error:
+            target.error = str(error)
+        except DoubtfulChoiceError as error:
+            doubts.append(f"PVC {target.claim}: {error.explain(partial(use_flag, target.claim))}")
+    if doubts := doubts or _check_groups(context, targets):
+        skip = ["`--skip-volume NAMESPACE/PVC` leaves one out."] if len(targets) > 1 else []
+        raise CommandError("\n  ".join(["nothing was restored, since you have to choose:", *doubts, *skip]))
+
+
+def _choose(context: RestoreContext, target: _Target) -> Choice | None:
+    """Returns None if the target just keeps what it has."""
+    options, present = context.options, target.present
+    if context.manifest is None:
+        if present or _may_have_other_copy(target):
+            return None
+        raise NoCopyError("its node has no data, and a backup file has no volumes; use a --repository")
+    requested = options.copies.get(str(target.volume.claim)) or options.requested_copy(target.claim)
+    if present and options.overwrite is False:
+        if target.is_renamed:
+            return None
+        requested = present.name
+    # Data in the trash are newer than the backup, so they are only replaced on request.
+    replaces = options.overwrite or target.is_renamed or (present and target.exists)
+    claims = {target.last_volume: target.claim}
+    backup_id = "" if "." in requested or requested == LIVE else requested
+    candidates = [*target.copies, *context.backups.candidates(context.manifest.clusterId, claims, backup_id)]
+    candidates += [present] if present and not target.is_renamed else []
+    return copy_choice.choose(candidates, tuple(claims), Goal.OVERWRITE if replaces else Goal.RECOVER, requested)
+
+
+def _check_groups(context: RestoreContext, targets: Sequence[_Target]) -> list[str]:
+    """Returns a doubt for each PVC whose backup was captured together with a PVC that gets another backup."""
+    chosen = {t.chosen.volumes[0]: (t.claim, t.chosen) for t in targets if t.chosen and t.chosen.entries}
+    doubts = []
+    for claim, copy in chosen.values():
+        group = "" if context.options.requested_copy(claim) else copy.entries[0].group
+        for entry in context.backups.find(copy.name).volumes if group else ():
+            if entry.group == group and entry.name in chosen and chosen[entry.name][1].name != copy.name:
+                doubts.append(
+                    f"PVC {claim} belongs with PVC {entry.claim}, but they would come from different backups. Pass "
+                    f"`--snapshot {copy.short_name}` for both, or accept that with `{use_flag(claim, copy.short_name)}`"
+                )
+    return doubts
 
 
 class _ClaimRestore:
@@ -54,26 +136,49 @@ class _ClaimRestore:
         self._cluster = cluster
         self._context = context
         self._options = context.options
-        self._repositories = Repositories(cluster, self._options.repository)
 
     async def locate_all(self) -> list[_Target]:
-        """Finds out which volumes still have data. Changes nothing."""
+        """Finds the copies that the nodes have. Changes nothing."""
+        nodes, volumes = await self._cluster.nodes(), await self._cluster.volumes()
+        for flag, name in (("--to", self._options.destination), ("--node", self._options.node)):
+            if name and not is_ready(nodes.get(name)):
+                raise CommandError(f"{flag}: {name} is not a Ready node; see `kubectl get nodes`")
+        saved = self._context.cluster_volumes or self._volumes_of_node(volumes)
+        targets = [await self._locate(volume) for volume in saved]
+        deleted = await self._find_deleted([target.claim for target in targets]) if self._context.manifest else []
+        for target in targets:
+            _add_other_copies(target, volumes, [copy for claim, copy in deleted if claim == target.claim])
+        return targets
+
+    def _volumes_of_node(self, volumes: Sequence[Volume]) -> list[SavedVolume]:
+        options = self._options
+        own = [volume for volume in volumes if volume.node == options.node and volume.is_bound]
+        own = [volume for volume in own if options.namespace in ("", volume.claim.namespace)]
+        if unknown := {*options.skip_volumes, *options.copies} - {str(volume.claim) for volume in own}:
+            raise CommandError(f"node {options.node} has no PVC {min(unknown)}; see `skiff volumes status`")
+        objects = [SavedObject(namespace_restore_plan.VOLUMES, volume.body) for volume in own]
+        return [SavedVolume(obj, obj) for obj in objects]
+
+    async def _find_deleted(self, claims: list[str]) -> list[tuple[str, Candidate]]:
+        """Returns (NAMESPACE/PVC, copy) for what the nodes say they have in their trash."""
         nodes = await self._cluster.nodes()
-        if self._options.destination and not is_ready(nodes.get(self._options.destination)):
-            raise CommandError(f"--to: {self._options.destination} is not a Ready node; see `kubectl get nodes`")
-        return [await self._locate(saved) for saved in self._context.cluster_volumes]
+
+        async def query(name: str) -> list[tuple[str, Candidate]]:
+            try:
+                async with self._cluster.agent(name, nodes[name]) as agent:
+                    found = await agent.call(NodeVolumes.list_deleted, claims)
+            except CommandError as error:
+                self._cluster.report(f"warning: a trash was not searched for earlier volumes: {error}")
+                return []
+            return [(found[entry], trash_candidate(entry, name)) for entry in sorted(found)[-MAX_DELETED:]]
+
+        results = await asyncio.gather(*(query(name) for name in nodes if is_ready(nodes[name])))
+        return [entry for result in results for entry in result]
 
     async def _locate(self, saved: SavedVolume) -> _Target:
         if volume := await self._cluster.find_volume(saved.target.name):
             found = None if volume.record.hold == Hold.EMPTY else await self._inspect(volume.node, volume)
-            if not (found and _has_data(found)) and (replica := volume.record.replica):
-                rescue = volume_records.how_to_rescue("", volume.node, False)
-                self._cluster.report(
-                    f"warning: PVC {volume.claim} has a replica of {timestamps.format(replica.time)}; "
-                    f"{volume_records.how_to_choose(str(volume.claim)) if found else rescue}"
-                )
-            has_other_copy = volume.record.replica or volume.record.copy_hold not in (Hold.NONE, Hold.EMPTY)
-            return _Target(saved, volume, True, bool(has_other_copy or (found and _has_data(found))))
+            return _Target(saved, volume, True, _present_data(volume.name, volume.node, found))
         body = namespace_restore_plan.manifest_for_restore(saved.target)
         volume = Volume(body)
         node, record, found = volume.node, volume.record, None
@@ -84,17 +189,18 @@ class _ClaimRestore:
             history = {**record.history, record.generation: node}
             record = replace(record, generation=found.report.supersededBy, history=history)
             node = found.report.successor
-        if found and _has_data(found) and found.report.generation >= record.generation:
+        present = _present_data(volume.name, node, found)
+        if found and present and found.report.generation >= record.generation:
             history = {**record.history, record.generation: node}
             record = replace(record, generation=found.report.generation, history=history)
             record = record.held_for(Repair(found.report.repairId) if found.report.repairId else None)
         else:
-            record = replace(record, hold=Hold.EMPTY)
+            record, present = replace(record, hold=Hold.EMPTY), None
             if volume.name == saved.source.name and not (self._options.snapshot or self._options.overwrite):
                 await self._report_later_copies(Volume(saved.source.body), record.generation)
         body["metadata"]["annotations"] |= record.annotations()
         body["spec"]["nodeAffinity"] = node_affinity_for(node)
-        return _Target(saved, Volume(body), False, not record.copy_hold)
+        return _Target(saved, Volume(body), False, present)
 
     async def _report_later_copies(self, volume: Volume, generation: int) -> None:
         """Names nodes that got a deleted volume after `generation`, which a lost predecessor cannot tell.
@@ -132,14 +238,12 @@ class _ClaimRestore:
             volume = target.volume
             if not target.exists:
                 target.volume = Volume(await self._cluster.client.create(VOLUMES, volume.body))
-            if not target.has_data and target.saved.claims.isdisjoint(self._options.skip_volumes):
-                try:
-                    target.backup = await self._choose_backup(target)
-                except CommandError as error:
-                    problems.append(f"PVC {volume.claim} is not restored: {error}")
-                    continue
-                group = target.backup.backup.volume(target.saved.source.name).group
-                groups.setdefault((volume.node, group or volume.name), []).append(target)
+            if target.error:
+                problems.append(f"PVC {volume.claim} is not restored: {target.error}")
+            elif target.chosen and target.chosen.entries:
+                groups.setdefault((volume.node, target.chosen.entries[0].group or volume.name), []).append(target)
+            elif target.chosen:
+                await self._select(target.volume, target.chosen)
             elif volume.record.copy_hold:
                 hold = volume_records.describe_hold(volume.record, str(volume.claim))
                 problems.append(f"PVC {volume.claim} is on hold: {hold}")
@@ -155,16 +259,50 @@ class _ClaimRestore:
         # One node's volumes stay together, since the pods that connect them may not exist yet.
         moved: dict[str, str] = {}
         for (node, _), members in groups.items():
-            sources = tuple(target.backup.source_for(target.volume, target.saved.source.name) for target in members)
+            sources = tuple(
+                t.volume.request(snapshot=t.chosen.name, savedName=t.chosen.volumes[0]) for t in members if t.chosen
+            )
             destination = self._options.destination or moved.get(node, "")
             try:
                 spec = TransferSpec("Restore", sources, destination, disableEviction=True)
-                problems += await transfer.start(self._cluster, spec, self._repositories)
+                problems += await transfer.start(self._cluster, spec, self._context.backups)
                 moved[node] = (await self._cluster.volume_of(sources[0].name)).node
             except CommandError as error:
                 problems.append(f"{describe_claims(target.volume for target in members)} is not restored: {error}")
-        if moved:
-            await self._check_together(targets[0].volume.claim.namespace)
+        for namespace in {target.volume.claim.namespace for target in targets if target.chosen}:
+            await self._check_together(namespace)
+        if self._options.node:
+            await self._restore_images([target.chosen for target in targets if target.chosen])
+
+    async def _select(self, volume: Volume, copy: Candidate) -> None:
+        """Makes a copy that is on a node the current one."""
+        name = copy.name
+        try:
+            if self._options.destination not in ("", copy.node):
+                raise CommandError(f"--to: {copy} stays there; omit that flag, and migrate the volume afterwards")
+            if copy.volumes != (volume.name,):
+                async with self._cluster.agent(copy.node, (await self._cluster.nodes()).get(copy.node)) as agent:
+                    name = await agent.call(NodeVolumes.reassign_deleted, name, volume.name, volume.claim)
+            spec = TransferSpec("Select", (volume.request(copy=name),), copy.node, disableEviction=True)
+            self._context.problems += await transfer.start(self._cluster, spec)
+        except CommandError as error:
+            self._context.problems.append(f"PVC {volume.claim} is not restored: {error}")
+
+    async def _restore_images(self, restored: Sequence[Candidate]) -> None:
+        """Takes them from the backup of the node's volumes, since its empty successor may have been backed up too."""
+        backups, name = self._context.backups, self._options.node
+        used = [backups.find(copy.name) for copy in restored if copy.entries and copy.node == name]
+        manifest = min(used, key=lambda backup: backup.sequence, default=self._context.manifest)
+        assert manifest is not None
+        try:
+            if not manifest.node(name).worker:  # its part has the cluster's keys
+                raise CommandError("run `skiff restore --volumes-only --keep-volumes` on that control-plane node")
+            access = backups.access(manifest, name)
+            connection = self._cluster.agent(name, (await self._cluster.nodes()).get(name))
+            async with connection as agent, relay(agent, Restic(access, None, self._cluster.report), ""):
+                await agent.call(NodeBackups.restore_images, without_credentials(access), manifest.node(name).snapshot)
+        except (CommandError, OSError) as error:
+            self._context.problems.append(f"the local images of node {name} are not restored: {error}")
 
     async def _check_together(self, namespace: str) -> None:
         nodes = {str(volume.claim): volume.node for volume in await self._cluster.volumes() if volume.is_bound}
@@ -185,58 +323,30 @@ class _ClaimRestore:
         if volume.record.repair:
             self._context.problems.append(volume_records.held_notice(str(volume.claim)))
 
-    async def _choose_backup(self, target: _Target) -> FoundBackup:
-        """Returns the newest backup, or with --snapshot the one that is closest to that in time."""
-        if self._options.repository is None:
-            raise CommandError("its node has no data, and a backup file has no volumes; use a --repository")
-        name = target.saved.source.name
-        saved = Volume(target.saved.source.body)
-        current = target.volume if name == target.volume.name else await self._cluster.find_volume(name)
-        found = await self._repositories.find([current or saved]) or await self._repositories.find([saved])
-        if not found:
-            raise CommandError(f"the repository has no backup of it by node {saved.node}")
-        if self._options.snapshot:
-            # A node that the volume had left by then can only have saved a stale copy, or forged one.
-            recent = [entry for entry in found if entry.backup.volume(name).generation >= saved.record.generation]
-            if (closest := _closest(recent, self._context.source) or _closest(found, self._context.source)) is None:
-                raise CommandError("all its backups are later than --snapshot")
-            return closest
-        if newer := describe_newer_backup([current or saved], max(entry.backup.time for entry in found)):
-            raise CommandError(f"{newer}; {self._how_to_select('the newest one here', found[-1], found)}")
-        good = [entry for entry in found if not entry.backup.volume(name).flaw]
-        if good and good[-1] is not found[-1]:
-            raise CommandError(
-                f"its newest backup is marked {found[-1].backup.volume(name).flaw}; "
-                f"{self._how_to_select('the last good one', good[-1], found)}; "
-                f"{self._how_to_select('the newest', found[-1], found)}"
-            )
-        return found[-1]
 
-    def _how_to_select(self, label: str, wanted: FoundBackup, found: Sequence[FoundBackup]) -> str:
-        """Names the --snapshot that leads to `wanted`. The flag takes a backup of the datastore, not a worker's."""
-        described = f"{label}, from {timestamps.format(wanted.backup.time)}"
-        candidates = [
-            backup
-            for backup in self._context.backups
-            if backup.has_datastore and backup.cluster_id == self._context.source.cluster_id
-            if _closest(found, backup) is wanted
-        ]
-        if not candidates:
-            return (
-                f"{described}, has no backup of the datastore beside it, "
-                f"so only `skiff restore --volumes-only` on node {wanted.worker or wanted.backup.node} can take it"
-            )
-        nearest = min(candidates, key=lambda backup: abs(backup.time - wanted.backup.time))
-        return f"for {described}, pass `--snapshot {nearest.id[:8]}`"
+def _present_data(volume: str, node: str, found: Inventory | None) -> Candidate | None:
+    if found is None or found.report.supersededBy:
+        return None
+    if found.report.isLive:
+        return Candidate(kind=Kind.LIVE, name=LIVE, volumes=(volume,), node=node)
+    deleted = [name for name in found.trashed if name.endswith(f".{DELETED}.{volume}")]
+    return trash_candidate(deleted[-1], node) if deleted else None
 
 
-def _closest(found: Sequence[FoundBackup], chosen: NodeBackup) -> FoundBackup | None:
-    """Returns the backup of a volume that goes with a backup of the datastore."""
-    # Nodes are backed up at slightly different times, but a later run may have what is to be undone.
-    eligible = [entry for entry in found if entry.backup.time <= chosen.time + (chosen.interval / 2 or 3600)]
-    return min(eligible, key=lambda entry: abs(entry.backup.time - chosen.time), default=None)
-
-
-def _has_data(found: Inventory) -> bool:
-    is_stored = found.report.isLive or any(f".{DELETED}." in name for name in found.trashed)
-    return is_stored and not found.report.supersededBy
+def _add_other_copies(target: _Target, volumes: Sequence[Volume], deleted: Sequence[Candidate]) -> None:
+    """Adds the replica, and what is left of the other volumes that the saved PVC has had."""
+    claimed = [volume for volume in volumes if str(volume.claim) == target.claim]
+    bound = next((volume.name for volume in claimed if volume.is_bound), target.saved.source.name)
+    target.last_volume = bound if target.is_renamed else target.volume.name
+    # Its own trash entry counts only on the node to which its record leads.
+    target.copies = [copy for copy in deleted if target.is_renamed or copy.volumes != (target.last_volume,)]
+    if target.is_renamed:
+        reason = "`skiff volumes undelete --as` there recovers it"
+        target.copies = [dataclasses.replace(copy, unavailable=reason) for copy in target.copies]
+    elif target.exists and (replica := recorded_replica([target.volume])):
+        target.copies.append(replica)
+    for volume in claimed:
+        if volume.name != target.last_volume and not any(copy.volumes == (volume.name,) for copy in deleted):
+            reason = "to use it, bind a PVC to its PersistentVolume"
+            retained = Candidate(kind=Kind.LIVE, name=volume.name, volumes=(volume.name,), node=volume.node)
+            target.copies.append(dataclasses.replace(retained, unavailable=reason))

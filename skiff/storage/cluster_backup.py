@@ -1,235 +1,315 @@
-"""Coordinates a ClusterBackup: gives each node its credentials, has it back up, and accounts for every volume."""
+"""Coordinates a ClusterBackup: has each node write its part, and then writes the manifest.
+
+A node that is late does not hold up the others. Their manifest is written without it, and the Lease is released.
+When it has finished, a second backup combines its part with new ones of the others.
+"""
 
 import asyncio
-import hmac
+import dataclasses
 import secrets
-from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from collections.abc import Awaitable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 
 from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
-from component_base.tasks import for_each_concurrently
-from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
+from contracts.backup_manifests import ID_LENGTH, Manifest, ManifestNode, ManifestVolume
+from contracts.incarnation import RESUME_COMMAND
 from contracts.storage_operations import (
     BackupSpec,
     ClusterBackup,
-    NodeStatus,
+    ClusterBackupSchedule,
     Phase,
-    ScheduleSpec,
     VolumeStatus,
     describe_problems,
 )
-from contracts.volume_records import LastBackup
-from kubeclient.rest import MERGE_PATCH
-from skiff.backup import scheduled_run, schedules
-from skiff.backup.restic import Restic
-from skiff.backup.schedules import RepositorySchedule
+from contracts.volumes import VOLUMES
+from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from skiff.backup import manifests, repository_check
+from skiff.backup.node_backup import PartRequest
+from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
-from skiff.node.config.settings import Layout
-from skiff.node.membership.cluster_identity import CONFIG_MAP
-from skiff.node.workflow import Reporter
-from skiff.storage import retention_changes, schedule
-from skiff.storage.agent.backups import MAX_MESSAGES, NodeBackups, Outcome, control_plane_proof
-from skiff.storage.agent.connection import printable
-from skiff.storage.agent_client import Agent, AgentError
-from skiff.storage.cluster import Cluster, Volume, run
+from skiff.node.config import node_state
+from skiff.storage import repository_lease, schedule, verification
+from skiff.storage.cluster import Cluster, Volume
+from skiff.storage.node_parts import Part, PartWriter
 from skiff.storage.operation import FAILURES, ClaimedOperation, LostOperationError, describe_failure
+from skiff.storage.volume_backups import recorded_replica
 
 CONCURRENT_NODES = 4
-CONFIGURE_SECONDS = 600.0
-#: One node must not keep the next backup of the others from starting. Its next attempt continues the upload.
-MIN_NODE_SECONDS = 6 * 3600.0
+#: The manifest waits for a node for half of the schedule's interval, and at most this long.
+MAX_WAIT_SECONDS = 1800.0
+POLL_SECONDS = 2.0
+#: Each waits for restic. Those of late nodes must not use up the pool.
+MAX_THREADS = 256
 
 
-def run_schedule(layout: Layout, report: Reporter) -> list[str]:
-    """Runs the scheduled backup now, on all nodes if this one can coordinate that. Returns its problems.
+async def start(
+    cluster: Cluster,
+    spec: BackupSpec,
+    access: RepositoryAccess | None = None,
+    options: verification.Options = verification.DEFAULT_OPTIONS,
+) -> list[str]:
+    """Creates a ClusterBackup and coordinates it; see `coordinate`. An empty schedule stands for the default one."""
+    if access is None:
+        name = (await schedule.require(cluster, spec.schedule)).metadata.name
+    else:  # its result counts for the schedule that has the same repository
+        schedules = await schedule.read_all(cluster)
+        name = next((key for key, found in schedules.items() if found.spec.repository == str(access)), "")
+    spec = replace(spec, schedule=name)
+    operation = await ClaimedOperation.create(cluster, ClusterBackup, spec, "scheduled" if spec.scheduled else "manual")
+    return await coordinate(operation, access, options)
 
-    Raises CommandError, OSError.
+
+async def coordinate(
+    operation: ClaimedOperation[ClusterBackup],
+    access: RepositoryAccess | None = None,
+    options: verification.Options = verification.DEFAULT_OPTIONS,
+) -> list[str]:
+    """Runs a backup or verification to its end, and returns its problems. Raises CommandError if it has no result.
+
+    `access` is the repository of one that names no schedule.
     """
-    if schedule.can_coordinate(layout):
-        return run(layout, report, partial(start, spec=BackupSpec()))
-    return scheduled_run.back_up(layout, report).problems
-
-
-async def start(cluster: Cluster, spec: BackupSpec) -> list[str]:
-    """Creates a backup and coordinates it; see `coordinate`."""
-    return await coordinate(await ClaimedOperation.create(cluster, ClusterBackup, spec, "manual"))
-
-
-async def coordinate(operation: ClaimedOperation[ClusterBackup]) -> list[str]:
-    """Runs a backup to its end, and returns its problems. Raises CommandError if no node could begin."""
-    backup = _BackupOfNodes(operation.cluster, operation.object.spec, operation.report)
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(MAX_THREADS))
     try:
-        nodes, volumes = await operation.supervise(backup.run())
+        await operation.supervise(_run(operation, access, options))
     except FAILURES as error:
         if not isinstance(error, LostOperationError):
-            await operation.write(phase=Phase.FAILED, message=describe_failure(error))
+            phase = Phase.INCOMPLETE if operation.status.backup else Phase.FAILED
+            problems = (*operation.status.problems, *([describe_failure(error)] if operation.status.backup else []))
+            await operation.write(phase=phase, message=describe_failure(error), problems=problems, lateNodes=())
         raise
-    problems = describe_problems(nodes, volumes)
-    message = problems[0] if problems else f"{len(nodes)} nodes, {len(volumes)} volumes"
-    phase = Phase.INCOMPLETE if problems else Phase.SUCCEEDED
-    await operation.write(phase=phase, message=message, nodes=nodes, volumes=volumes)
-    return problems
+    status = operation.status
+    found = [*status.problems, *describe_problems(status.nodes, status.volumes)]
+    message = found[0] if found else f"{len(status.nodes)} nodes, {len(status.volumes)} volumes"
+    await operation.write(phase=Phase.INCOMPLETE if found else Phase.SUCCEEDED, message=message, lateNodes=())
+    return found
 
 
-async def distribute(cluster: Cluster) -> list[str]:
-    """Gives all nodes the current schedule and their credentials, without a backup. Returns the nodes' problems."""
-    return await _BackupOfNodes(cluster, BackupSpec(), cluster.report).distribute()
-
-
-async def turn_off(cluster: Cluster) -> None:
-    """Suspends the schedule, and has the nodes remove their credentials.
-
-    The object stays, since a control-plane node that is down now would otherwise publish it again.
-    """
-    if await cluster.find(schedule.PATH):
-        await cluster.client.patch(schedule.PATH, {"spec": {"suspend": True}}, MERGE_PATCH)
-    for name, node in (await cluster.nodes()).items():
-        try:
-            async with cluster.agent(name, node) as agent:
-                await agent.call(NodeBackups.unschedule)
-        except AgentError as error:
-            cluster.report(f"warning: a node keeps its credentials until you run this again: {error}")
-
-
-class _BackupOfNodes:
-    _schedule: ScheduleSpec
-    _main: RepositorySchedule
-
-    def __init__(self, cluster: Cluster, spec: BackupSpec, report: Reporter) -> None:
-        self._cluster = cluster
-        self._spec = spec
-        self._report = report
-        self._nodes: dict[str, Obj] = {}
-        self._results: dict[str, NodeStatus] = {}
-        self._outcomes: dict[str, Outcome] = {}
-        #: The workers whose repository has no snapshots, although the main one has.
-        self._empty_repositories: set[str] = set()
-
-    async def run(self) -> tuple[tuple[NodeStatus, ...], tuple[VolumeStatus, ...]]:
-        await self._read_schedule()
-        names = self._spec.nodes or sorted({*self._nodes, self._cluster.node_name})
-        volumes = [volume for volume in await self._cluster.volumes() if volume.is_bound]
-        async with AsyncExitStack() as cleanup:
-            connected = await asyncio.gather(*(self._connect(name, cleanup) for name in names))
-            # Control-plane nodes share a repository, which each locks for its check.
-            queues = [[agent for agent, is_worker in connected if agent and not is_worker]]
-            queues += [[agent] for agent, is_worker in connected if agent and is_worker]
-            await for_each_concurrently(queues, self._back_up_in_turn, CONCURRENT_NODES)
-        self._report_lost_repositories(volumes)
-        volumes = [volume for volume in volumes if volume.node in names or not self._spec.nodes]
-        accounted = [await self._account_for(volume) for volume in volumes]
-        return tuple(self._results[name] for name in names), tuple(filter(None, accounted))
-
-    async def distribute(self) -> list[str]:
-        await self._read_schedule()
-        async with AsyncExitStack() as cleanup:
-            await asyncio.gather(*(self._connect(name, cleanup) for name in self._nodes))
-        return describe_problems(self._results.values(), ())
-
-    async def _read_schedule(self) -> None:
-        settings = await self._cluster.find(CONFIG_MAP) or {}
-        if SUSPENDED_KEY in (settings.get("data") or {}):
+async def _run(
+    operation: ClaimedOperation[ClusterBackup], access: RepositoryAccess | None, options: verification.Options
+) -> None:
+    cluster, spec, planned = operation.cluster, operation.object.spec, None
+    await operation.write(lateNodes=())  # those of an earlier coordinator have stopped
+    if access is None:
+        if not spec.schedule:
+            raise CommandError("the command that had the repository's password was interrupted; run it again")
+        if not spec.verify and await repository_lease.is_suspended(cluster):
             raise CommandError(f"scheduled backups are suspended until {RESUME_COMMAND}")
-        spec, stored = await schedule.read(self._cluster.client), schedules.load(self._cluster.layout)
-        if spec is None:
-            raise CommandError(f"the cluster has no backup schedule; {schedule.HINT}")
-        if stored is None or str(stored.access) != spec.repository:
-            raise CommandError(f"node {self._cluster.node_name} has no password for {spec.repository}; {schedule.HINT}")
-        self._schedule, self._nodes = spec, await self._cluster.nodes()
-        planned = schedule.for_node(spec, stored)
-        self._main = await asyncio.to_thread(
-            retention_changes.delay, self._cluster.layout, stored, planned, list(self._nodes), self._report
-        )
+        planned = await schedule.require(cluster, spec.schedule)
+        access = schedule.access_for(cluster, planned)
+    await (verification.run(operation, access, options) if spec.verify else _Backup(operation, planned, access).run())
 
-    async def _connect(self, name: str, cleanup: AsyncExitStack) -> tuple[Agent | None, bool]:
-        """Returns a node's agent if it reaches its repository, and whether it is a worker."""
-        challenge = secrets.token_bytes()
+
+class _Backup:
+    def __init__(
+        self,
+        operation: ClaimedOperation[ClusterBackup],
+        planned: ClusterBackupSchedule | None,
+        access: RepositoryAccess,
+    ) -> None:
+        self._operation = operation
+        self._cluster = cluster = operation.cluster
+        self._schedule = planned
+        self._location = str(access)
+        self._writer = repository_lease.new_writer(cluster, access)
+        incarnation = node_state.load(cluster.layout).incarnation
+        self._request = PartRequest(self._writer.cluster_id, incarnation, repository_lease.run_id(operation.object))
+        self._part_writer = PartWriter(cluster, self._writer, planned, self._request, operation.report)
+        self._wait_seconds = min(self._part_writer.interval / 2 or MAX_WAIT_SECONDS, MAX_WAIT_SECONDS)
+        self._slots = asyncio.Semaphore(CONCURRENT_NODES)
+        self._parts: dict[str, Part] = {}
+        self._tasks: dict[str, asyncio.Future[None]] = {}
+        #: The volumes of each node when its part began.
+        self._volumes: list[ManifestVolume] = []
+        #: The backups that the repository had at the start.
+        self._earlier: set[str] | None = None
+
+    async def run(self) -> None:
+        hold = partial(repository_lease.hold, self._cluster, self._writer)
         try:
-            async with asyncio.timeout(CONFIGURE_SECONDS):
-                connection = self._cluster.agent(name, self._nodes.get(name), self._report)
-                agent = await cleanup.enter_async_context(connection)
-                identity = await agent.call(NodeBackups.identify, challenge)
-                is_worker = not identity.proof
-                expected = control_plane_proof(self._cluster.layout, name, challenge)
-                if not (is_worker or hmac.compare_digest(identity.proof, expected)):
-                    raise CommandError("it does not have this node's CA key; is a key rotation in progress?")
-                own = None if identity.has_own_schedule else await asyncio.to_thread(self._for_node, name, is_worker)
-                await agent.call(NodeBackups.configure, own)
-                return agent, is_worker
-        except (CommandError, OSError) as error:
-            self._fail(name, error)
-            return None, False
+            await hold(self._retry_nodes if self._operation.object.spec.nodes else self._back_up)
+            while await self._wait_for_late_nodes():
+                await hold(self._back_up)
+        finally:
+            await _cancel(self._tasks.values())
 
-    def _for_node(self, name: str, is_worker: bool) -> RepositorySchedule:
-        """Creates a worker's repository here, since a worker without the mount would create it on its own disk."""
-        if not is_worker:
-            return self._main
-        access = self._main.access.for_worker(name)
-        is_in_use = bool(Restic(self._main.access, None, self._report).snapshots())
-        if not Restic(access, None, self._report).snapshots(create=True) and is_in_use:
-            self._empty_repositories.add(name)
-        if not self._schedule.shareStorageCredentials:
-            access = replace(access, location=str(access), environment={})
-        return replace(self._main, access=access)
+    async def _retry_nodes(self) -> None:
+        """Starts the nodes that a backup has missed. They are late from the start."""
+        names, nodes = self._operation.object.spec.nodes, await self._cluster.nodes()
+        await self._open()
+        self._volumes = await self._list_volumes()
+        in_main, busy = {snapshot["id"] for snapshot in self._writer.repository.listing}, await self._busy_nodes()
+        for name in names:
+            self._parts[name] = part = Part(name, has_begun=name not in busy)
+            if part.has_begun:
+                self._tasks[name] = asyncio.ensure_future(self._part_writer.write(part, nodes.get(name), in_main))
+        await self._operation.write(lateNodes=tuple(self._tasks), nodes=tuple(p.status for p in self._parts.values()))
 
-    async def _back_up_in_turn(self, agents: Sequence[Agent]) -> None:
-        for agent in agents:
-            try:
-                async with asyncio.timeout(max(MIN_NODE_SECONDS, self._schedule.intervalSeconds)):
-                    if self._spec.verify:
-                        outcome = await agent.call(NodeBackups.verify)
-                    else:
-                        outcome = await agent.call(NodeBackups.back_up, await self._good_times(agent.node))
-            except (AgentError, TimeoutError) as error:
-                self._fail(agent.node, error)
-                continue
-            problems, warnings = (
-                tuple(f"node {agent.node}: {printable(message)[:1000]}" for message in messages)
-                for messages in (outcome.problems, outcome.warnings)
+    async def _wait_for_late_nodes(self) -> bool:
+        """Returns True as soon as one has a part that no manifest has, and False when all have failed."""
+        statuses = {status.name: status for status in self._operation.status.nodes}
+        self._parts = {name: self._parts[name] for name in self._tasks}
+        while self._tasks and not self._finished():
+            self._operation.report(f"waiting for node {', '.join(self._tasks)}")
+            await self._wait(return_when=asyncio.FIRST_COMPLETED)
+            statuses |= {name: part.status for name, part in self._parts.items() if not part.backup}
+            await self._operation.write(lateNodes=tuple(self._tasks), nodes=tuple(statuses.values()))
+        return bool(self._finished())
+
+    def _finished(self) -> dict[str, Part]:
+        return {name: part for name, part in self._parts.items() if part.backup and name not in self._tasks}
+
+    async def _wait(self, timeout: float | None = None, return_when: str = asyncio.ALL_COMPLETED) -> None:
+        if self._tasks:
+            await asyncio.wait(self._tasks.values(), timeout=timeout, return_when=return_when)
+        for name in [name for name, task in self._tasks.items() if task.done()]:
+            self._tasks.pop(name).result()
+
+    async def _open(self) -> None:
+        """Reads the repository. A schedule never creates one: it would do so below a disk that is not mounted."""
+        repository, request = self._writer.repository, self._request
+        await self._operation.write(repository=self._location)
+        await asyncio.to_thread(repository_check.require_mounts, self._cluster.layout, repository.access())
+        if self._schedule is None:
+            await asyncio.to_thread(repository.restic().snapshots, create=True)
+        own = [backup for backup in await asyncio.to_thread(repository.read) if backup.clusterId == request.cluster_id]
+        is_shared = any(backup.incarnation != request.incarnation for backup in own)
+        if is_shared and await repository_lease.is_suspended(self._cluster):
+            raise CommandError(
+                f"{self._location} has the backups of the cluster that this one is a copy of; "
+                f"use another repository, or run {RESUME_COMMAND} if the original is gone"
             )
-            self._outcomes[agent.node] = outcome
-            self._results[agent.node] = NodeStatus(agent.node, printable(outcome.backup.id[:8]), problems, warnings)
+        for backup in own if self._earlier is not None else ():
+            for name in self._finished() if backup.id not in (self._earlier or ()) else ():
+                if backup.node(name).snapshot:  # a later sequence must not have older data
+                    del self._parts[name]
+        self._earlier = {backup.id for backup in own}
 
-    def _report_lost_repositories(self, volumes: Sequence[Volume]) -> None:
-        """Names the workers that had backed up one of their volumes, which a new backup would otherwise hide."""
-        backed_up = {v.node for v in volumes if v.record.backup and v.record.backup.time > v.record.switchTime}
-        for name in sorted(self._empty_repositories & backed_up):
-            problem = f"node {name}: its earlier backups are gone from {self._main.access.for_worker(name)}"
-            self._results[name] = replace(self._results[name], problems=(*self._results[name].problems, problem))
+    async def _back_up(self) -> None:
+        """Backs up all nodes that are neither late nor have just finished, and writes a manifest."""
+        started, is_first = self._cluster.clock.now(), not self._parts
+        await self._open()
+        in_main = await asyncio.to_thread(self._writer.prepare, "", self._part_writer.interval)
+        nodes, late = await self._cluster.nodes(), set(self._tasks)
+        names = sorted({*nodes, self._cluster.node_name} - {*late, *self._finished()})
+        self._volumes = [volume for volume in self._volumes if volume.node not in names]
+        self._volumes += [volume for volume in await self._list_volumes() if is_first or volume.node in names]
+        for name in names:
+            self._parts[name] = Part(name)
+            self._tasks[name] = asyncio.ensure_future(self._write_part(self._parts[name], nodes.get(name), in_main))
+        await self._wait(self._wait_seconds)
+        while self._tasks and not self._finished():
+            await self._wait(return_when=asyncio.FIRST_COMPLETED)
+        # A node can be late only once, so that the repetitions end.
+        given_up = [name for name in self._tasks if name not in late and not (is_first and self._parts[name].has_begun)]
+        await _cancel([self._tasks.pop(name) for name in given_up])
+        if not self._finished():
+            raise CommandError("\n  ".join(describe_problems((part.status for part in self._parts.values()), ())))
+        await self._commit(started)
 
-    async def _good_times(self, node: str) -> dict[str, float]:
-        """Returns the time of the last good backup of each volume that a node has or has had."""
-        volumes = [v for v in await self._cluster.volumes() if node in (v.node, *v.record.history.values())]
-        return {volume.name: volume.record.backup.goodTime if volume.record.backup else 0.0 for volume in volumes}
+    async def _write_part(self, part: Part, node: Obj | None, in_main: set[str]) -> None:
+        while part.node in await self._busy_nodes():
+            await self._cluster.clock.sleep(POLL_SECONDS)
+        async with AsyncExitStack() as slot:
+            with suppress(TimeoutError):  # the nodes before it may stall
+                async with asyncio.timeout(self._wait_seconds / 2):
+                    await slot.enter_async_context(self._slots)
+            part.has_begun = True
+            await self._part_writer.write(part, node, in_main)
 
-    def _fail(self, name: str, error: Exception) -> None:
-        problem = str(error) if isinstance(error, AgentError) else f"node {name}: {str(error) or 'it takes too long'}"
-        self._report(problem)
-        self._results[name] = NodeStatus(name, problems=(problem,))
+    async def _busy_nodes(self) -> set[str]:
+        others = await repository_lease.other_runs(self._cluster, self._location, self._request.run)
+        return {name for other in others for name in other.status.lateNodes}
 
-    async def _account_for(self, volume: Volume) -> VolumeStatus | None:
-        """Records a volume's backup. Only its own node's word counts, and only for its generation."""
-        status = VolumeStatus(volume.name, str(volume.claim), volume.node, generation=volume.record.generation)
-        outcome = self._outcomes.get(volume.node)
-        saved = outcome.backup.volume(volume.name) if outcome else None
-        if not (outcome and saved and saved.snapshot and saved.generation == status.generation):
-            current = await self._cluster.find_volume(volume.name)
-            problem = f"on node {volume.node} is not {'verified' if self._spec.verify else 'backed up'}"
-            return replace(status, problem=problem) if current and current.is_bound else None
-        now = self._cluster.clock.now()
-        time = int(outcome.backup.time if 0 < outcome.backup.time < now else now)
-        mark = saved.flaw[:100] or saved.consistency.value
-        fields = {"time": time, "mark": mark} | ({} if saved.flaw else {"goodTime": time})
-        if self._spec.verify:
-            has_problem = any(f"PVC {volume.claim}" in problem for problem in outcome.problems)
-            has_problem |= len(outcome.problems) == MAX_MESSAGES  # its own may have been cut off
-            fields = {} if has_problem else {"verifiedTime": int(now)}
-        await self._cluster.update(volume.name, partial(_with_backup, LastBackup(time, mark), fields))
-        return replace(status, copy=self._results[volume.node].snapshot, time=timestamps.format(time), mark=mark)
+    async def _list_volumes(self) -> list[ManifestVolume]:
+        return [describe_volume(volume) for volume in await self._cluster.volumes()]
+
+    async def _commit(self, started: float) -> None:
+        cluster, operation, writer = self._cluster, self._operation, self._writer
+        parts = [dataclasses.replace(p, backup=None) if p.node in self._tasks else p for p in self._parts.values()]
+        planned = None
+        if self._schedule and operation.object.is_scheduled:  # it may have been changed or removed meanwhile
+            planned = (await schedule.read_all(cluster)).get(self._schedule.metadata.name)
+            planned = planned if planned and planned.spec.repository == self._location else None
+        draft = Manifest(
+            id=secrets.token_hex(ID_LENGTH // 2),
+            sequence=0,
+            time=started,
+            clusterId=self._request.cluster_id,
+            incarnation=self._request.incarnation,
+            repository=self._location,
+            schedule=planned.metadata.name if planned else "",
+            run=self._request.run,
+            nodes=tuple(sorted(map(_describe_part, parts), key=lambda node: node.name)),
+        )
+        reports = {part.node: part.backup for part in parts if part.backup}
+        draft = manifests.assemble(draft, reports, self._volumes, await self._list_volumes())
+        known = await repository_lease.circumstances(cluster, self._location, self._request.run)
+        known = dataclasses.replace(known, busy_nodes={*known.busy_nodes, *self._tasks})
+        is_repeated = bool(operation.object.spec.nodes)
+        manifest = await asyncio.to_thread(writer.commit, draft, planned.spec if planned else None, is_repeated, known)
+        await operation.write(
+            backup=manifest.id,
+            lateNodes=tuple(self._tasks),
+            nodes=tuple(part.status for part in parts),
+            volumes=tuple(_volume_status(manifest, volume) for volume in manifest.volumes if volume.claimUid),
+            problems=tuple(dict.fromkeys(writer.problems)),
+            scheduleGeneration=planned.metadata.generation if planned else 0,
+            warnings=tuple(dict.fromkeys(writer.warnings)),
+        )
+        await repository_lease.publish(cluster, writer)
+        for warning in (
+            *operation.status.warnings,
+            *writer.known_losses,
+            *_foreign_volumes(await cluster.items(VOLUMES)),
+        ):
+            operation.report(f"warning: {warning}")
+        operation.report(f"backup {manifest.id} is in {self._location}")
 
 
-def _with_backup(default: LastBackup, fields: Obj, volume: Volume) -> Obj:
-    return volume.patch(replace(volume.record, backup=replace(volume.record.backup or default, **fields)))
+async def _cancel(tasks: Collection[Awaitable[None]]) -> None:
+    pending = list(map(asyncio.ensure_future, tasks))
+    for task in pending:
+        task.cancel()
+    await asyncio.gather(*pending, return_exceptions=True)
+
+
+def describe_volume(volume: Volume) -> ManifestVolume:
+    """Returns what a manifest takes from the API."""
+    record, replica = volume.record, recorded_replica([volume])
+    return ManifestVolume(
+        name=volume.name,
+        uid=volume.uid,
+        claim=str(volume.claim),
+        claimUid=volume.body["spec"]["claimRef"].get("uid", "unknown") if volume.is_bound else "",
+        created=timestamps.parse_or(volume.body["metadata"].get("creationTimestamp"), 0.0),
+        node=volume.node,
+        generation=record.generation,
+        chosen=record.chosen,
+        olderCopies=(replica.name,) if replica else (),
+    )
+
+
+def _describe_part(part: Part) -> ManifestNode:
+    if part.backup:
+        return manifests.describe_node(part.node, part.is_worker, part.backup)
+    return ManifestNode(name=part.node, worker=part.is_worker, missing=part.status.problems[-1][: manifests.MAX_TEXT])
+
+
+def _volume_status(manifest: Manifest, volume: ManifestVolume) -> VolumeStatus:
+    status = partial(VolumeStatus, volume.name, volume.claim, volume.node, generation=volume.generation)
+    if not volume.snapshot:
+        return status(problem=f"on node {volume.node} is not backed up")
+    mark = manifests.saved_data(volume).flaw or volume.consistency
+    return status(copy=manifest.id, time=timestamps.format(manifest.time), mark=mark)
+
+
+def _foreign_volumes(volumes: Sequence[Obj]) -> list[str]:
+    return [
+        f"PVC {ClaimRecord.from_pv(volume)} is not backed up: it is not a `standard` or `sized` volume"
+        for volume in volumes
+        if volume["status"].get("phase") == "Bound" and not is_local_path_volume(volume)
+    ]

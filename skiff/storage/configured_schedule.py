@@ -1,41 +1,49 @@
-"""The backup schedule of `skiff up --backup`, which is the key `backup` of config.yaml."""
+"""The backup schedules of `skiff up --backup`, which is the key `backup` of config.yaml."""
 
-from functools import partial
+from collections.abc import Iterator
+from contextlib import contextmanager
 
-from component_base.durations import format_duration
-from skiff.backup import attempts, inventory, schedule_changes, suspension
+from skiff.backup import attempts, schedule_changes, suspension
 from skiff.errors import CommandError
 from skiff.node.config.backup_schedule import ScheduleChange
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.workflow import Reporter
-from skiff.storage import schedule
+from skiff.storage import cluster, schedule
 from skiff.storage.schedule_update import ScheduleUpdate
 
 
 def apply(node: ClusterSettings, layout: Layout, report: Reporter) -> None:
-    """Publishes a control-plane node's schedule after its start.
+    """Publishes a control-plane node's schedules after its start.
 
-    The node must also start without its repository, so a failure is left to `skiff status`.
+    The node must also start without its repositories, so a failure is left to `skiff status`.
     """
-    try:
-        inventory.call_api(node, layout, partial(schedule.carry_over, layout, report))
-        if node.backup and not suspension.is_suspended(node, layout):
-            _apply_configured(ScheduleChange.parse(node.backup), layout, report)
-    except (CommandError, OSError) as error:
-        problem = f"the backup schedule was not applied: {error}"
-        report(f"warning: {problem}")
+    problems = []
+
+    @contextmanager
+    def reporting(title: str) -> Iterator[None]:
+        try:
+            yield
+        except (CommandError, OSError) as error:
+            problems.append(f"{title} was not applied: {error}")
+            report(f"warning: {problems[-1]}")
+
+    with reporting("the stored backup schedule"):
+        cluster.run(layout, report, schedule.carry_over)
+    for name, change in ScheduleChange.parse_all(node.backup or {}).items():
+        with reporting(f"the backup schedule {name}"):
+            if not suspension.is_suspended(node, layout):
+                _apply_configured(name, change, layout, report)
+    if problems:
         with attempts.record(layout, "configuration") as attempt:
-            attempt.problems.append(problem)
+            attempt.problems += problems
     else:
         attempts.forget(layout, "configuration")
 
 
-def _apply_configured(change: ScheduleChange, layout: Layout, report: Reporter) -> None:
-    update = ScheduleUpdate(layout, is_own=False, report=report)
+def _apply_configured(name: str, change: ScheduleChange, layout: Layout, report: Reporter) -> None:
+    update = ScheduleUpdate(layout, name, report)
     planned = update.plan(change, {})
-    follows_cluster = update.exists and update.stored is not None and not update.stored.is_own
-    if follows_cluster and not schedule_changes.difference(update.current, planned):
-        return
-    # A schedule that was only suspended through the API stays so.
-    update.commit(planned, confirm=None, is_named=not update.has_password(planned))
-    report(f"all nodes are backed up to {planned.access} every {format_duration(planned.every_seconds)}")
+    if schedule_changes.difference(update.current, planned):
+        # A schedule that was only suspended through the API stays so.
+        update.commit(planned, confirm=None, is_named=not update.has_password(planned))
+        report(f"all nodes are backed up to {planned.access} {schedule_changes.describe_timing(planned.spec)}")

@@ -14,7 +14,6 @@ from skiff.node.config.settings import Layout
 from skiff.storage import cluster_backup, transfer
 from skiff.storage.cluster import Cluster, run
 from skiff.storage.operation import ClaimedOperation
-from skiff.storage.volume_backups import Repositories
 
 log = logging.getLogger(__name__)
 
@@ -26,7 +25,7 @@ async def _coordinate(path: str, identity: str, cluster: Cluster) -> list[str]:
     if path.startswith(BACKUPS):
         return await cluster_backup.coordinate(ClaimedOperation(cluster, msgspec.convert(body, ClusterBackup)))
     operation = ClaimedOperation(cluster, msgspec.convert(body, VolumeTransfer))
-    return await transfer.coordinate(operation, Repositories(cluster))
+    return await transfer.coordinate(operation)
 
 
 def main() -> None:

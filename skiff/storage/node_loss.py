@@ -1,21 +1,27 @@
 """Checks that a node is lost, and finds the newest copies of its volumes on other nodes and in backups."""
 
+import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
 from apimachinery import timestamps
 from apimachinery.conditions import find_condition
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
-from contracts.storage_operations import FAILOVER_TAINT_VALUE, OUT_OF_SERVICE_TAINT, TransferSpec, TransferVolume
+from contracts.storage_operations import FAILOVER_TAINT_VALUE, OUT_OF_SERVICE_TAINT, TransferSpec
 from contracts.volume_records import REPLICA, Copy, Hold
 from kinds.parts import ages
 from kubeclient.rest import MERGE_PATCH
+from skiff.backup import copy_choice
+from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
+from skiff.backup.repository import Backups, cluster_id_of
+from skiff.backup.restore_source import use_flag
 from skiff.errors import CommandError
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import NODES, Cluster, Volume, describe_claims, is_declared_off
 from skiff.storage.placement import Placement
-from skiff.storage.volume_backups import FoundBackup, Repositories, describe_newer_backup
+from skiff.storage.volume_backups import recorded_replica
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 #: The node lifecycle controller marks a silent node within a minute, unless it has to be elected first.
@@ -94,16 +100,18 @@ def choose_replicas(volumes: Sequence[Volume], inventories: Mapping[str, Invento
 async def plan_recovery(
     cluster: Cluster,
     volumes: Sequence[Volume],
-    repositories: Repositories,
-    requested: str,
+    backups: Backups,
+    destination: str,
     earlier: Sequence[Recovery] = (),
+    requested: str = "",
 ) -> Recovery:
-    """Chooses the newer of a group's replica and its last good backup. Raises CommandError if it has neither.
+    """Chooses among a group's replica and backups. Raises CommandError if it has none, or the owner has to choose.
 
-    `requested` is the destination for a backup, or "". The `earlier` recoveries take their room in the pools first.
+    `destination` is the node for a backup, or "". The `earlier` recoveries take their room in the pools first.
+    `requested` is the copy that the owner has chosen, if any.
     """
     title, first = describe_claims(volumes), volumes[0]
-    choice = volume_records.how_to_choose(str(first.claim))
+    advice = volume_records.how_to_choose(str(first.claim))
     for volume in volumes:
         if volume.record.copy_hold not in (Hold.NONE, Hold.UNVERIFIED):
             raise CommandError(f"{title} is on hold: {volume_records.describe_hold(volume.record, str(volume.claim))}")
@@ -111,48 +119,62 @@ async def plan_recovery(
     for other in earlier:
         planned.setdefault(other.spec.destination, []).extend(other.volumes)
     placement = await Placement.read(cluster, volumes, planned)
+    replicas, copies = await _inspect_replica(cluster, volumes, placement)
+    try:
+        choice = await asyncio.to_thread(_choose, cluster, volumes, backups, replicas, requested)
+    except NoCopyError as error:
+        where = "in the repository" if backups.repositories else "that this node knows of; pass --repository"
+        raise CommandError(f"{title} has no current replica, and no backup {where}. {advice}") from error
+    except DoubtfulChoiceError as error:
+        raise CommandError(f"{title}: {error.explain(partial(use_flag, str(first.claim)))}") from error
+    chosen = choice.chosen
+    if chosen.kind == Kind.REPLICA:
+        node, sources = chosen.node, [volume.request(copy=str(copies[volume.name])) for volume in volumes]
+    else:
+        node, saved = placement.candidates(destination)[0], zip(volumes, chosen.volumes, strict=True)
+        sources = [volume.request(snapshot=chosen.name, savedName=name) for volume, name in saved]
+    age = ages.human_duration(max(0, cluster.clock.now() - chosen.time))
+    description = f"{title}: on node {node}, {age} old, from {choice}"
+    if any(entry.consistency != "consistent" for entry in chosen.entries):
+        description += "; it will be held until you release it"
+    if chosen.generation < first.record.generation:
+        description += f" (from before it came to this node, so another may have a newer copy: {advice})"
+    return Recovery(volumes, TransferSpec("Failover", tuple(sources), node, first.node), description)
 
-    def recovery(sources: Sequence[TransferVolume], node: str, kind: str, time: float, note: str = "") -> Recovery:
-        age = ages.human_duration(max(0, cluster.clock.now() - time))
-        if newer := describe_newer_backup(volumes, time):
-            note += f" ({newer})"
-        description = f"{title}: on node {node}, from its {kind} of {timestamps.format(time)}, {age} old{note}"
-        return Recovery(volumes, TransferSpec("Failover", tuple(sources), node, first.node), description)
 
-    replica = next(filter(None, (volume.record.replica for volume in volumes)), None)
-    backups: Sequence[FoundBackup] = []
-    if not replica or all(v.record.backup and v.record.backup.goodTime > replica.time for v in volumes):
-        try:
-            backups = await repositories.find(volumes) if repositories.is_configured else []
-        except CommandError as error:
-            if not replica:
-                raise
-            cluster.report(f"warning: {title} may have a backup that is newer than its replica, but {error}")
-    flaws = [max(entry.backup.volume(volume.name).flaw for volume in volumes) for entry in backups]
-    good = [entry for entry, flaw in zip(backups, flaws, strict=True) if not flaw]
-    # The record does not decide: its backup may be in another repository, and a restored one has old times.
-    goodTime = good[-1].backup.time if good else 0.0
-    if replica:
-        try:
-            [node] = placement.candidates(replica.node)
-            async with cluster.agent(node, placement.nodes[node]) as agent:
-                found = {volume.name: await agent.call(NodeVolumes.inspect, volume.name) for volume in volumes}
-            if not (copies := choose_replicas(volumes, found)):
-                raise CommandError(f"node {node} lacks a replica of {title}")
-            if (time := min(copy.time for copy in copies.values())) >= goodTime:
-                sources = [volume.request(copy=str(copies[volume.name])) for volume in volumes]
-                gaps = filter(None, (found[name].describe_gaps(copy) for name, copy in copies.items()))
-                return recovery(sources, node, "replica", time, "".join(f" ({text})" for text in gaps))
-        except CommandError as error:
-            if replica.time >= goodTime:
-                older = f"`{shell_command('skiff restore --pvc', first.claim)}` takes an older backup"
-                raise CommandError(f"the replica cannot be used: {error}. {choice}; {older}") from error
-    if not backups:
-        where = "in the repository" if repositories.is_configured else "that this node knows of; pass --repository"
-        raise CommandError(f"{title} has no current replica, and no backup {where}. {choice}")
-    chosen = (good or backups)[-1]
-    note = flaws[-1] and f" (the newest, {backups[-1]}, is marked {flaws[-1]})"
-    if chosen.backup.volume(first.name).generation < first.record.generation:
-        note += f" (from before it came to this node, so another may have a newer copy: {choice})"
-    sources = [chosen.source_for(volume) for volume in volumes]
-    return recovery(sources, placement.candidates(requested)[0], "backup", chosen.backup.time, note)
+async def _inspect_replica(
+    cluster: Cluster, volumes: Sequence[Volume], placement: Placement
+) -> tuple[list[Candidate], dict[str, Copy]]:
+    """Returns a group's replica, if it has one, as it is on the disk: a restored record has an old time."""
+    if (recorded := recorded_replica(volumes)) is None:
+        return [], {}
+    try:
+        [node] = placement.candidates(recorded.node)
+        async with cluster.agent(node, placement.nodes[node]) as agent:
+            found = {volume.name: await agent.call(NodeVolumes.inspect, volume.name) for volume in volumes}
+        if not (copies := choose_replicas(volumes, found)):
+            raise CommandError(f"node {node} lacks a replica of {describe_claims(volumes)}")
+    except CommandError as error:
+        return [replace(recorded, unavailable=str(error))], {}
+    gaps = "; ".join(filter(None, (found[name].describe_gaps(copy) for name, copy in copies.items())))
+    time, name = min(copy.time for copy in copies.values()), str(copies[volumes[0].name])
+    sequence = recorded.sequence if time >= recorded.time else 0
+    return [replace(recorded, name=name, time=time, sequence=sequence, flaw=gaps)], copies
+
+
+def _choose(
+    cluster: Cluster, volumes: Sequence[Volume], backups: Backups, replicas: Sequence[Candidate], requested: str
+) -> Choice:
+    claims = {volume.name: str(volume.claim) for volume in volumes}
+    candidates = list(replicas)
+    # The repository may have gone down with the node, and a dead mount would block.
+    if not any(r.name == requested or (not requested and _is_newest(r, volumes)) for r in replicas):
+        candidates += backups.candidates(cluster_id_of(cluster.layout), claims, requested)
+    return copy_choice.choose(candidates, tuple(claims), Goal.CONTINUE, requested)
+
+
+def _is_newest(replica: Candidate, volumes: Sequence[Volume]) -> bool:
+    """Returns whether the records alone show that no backup is better than a replica."""
+    last = [volume.record.backup for volume in volumes if volume.record.backup]
+    is_newer = all(b.sequence <= replica.sequence if b.sequence else b.time <= replica.time for b in last)
+    return is_newer and not (replica.flaw or replica.unavailable)

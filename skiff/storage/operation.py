@@ -84,7 +84,7 @@ class ClaimedOperation(Generic[AnyOperation]):
                 others = [name for name in self.object.metadata.finalizers if name != api.FINALIZER]
                 steps.append({"op": "add", "path": "/metadata/finalizers", "value": others})
             # A heartbeat that timed out may still arrive, and must not take the phase back.
-            fields = msgspec.to_builtins(self.status)
+            fields = msgspec.to_builtins(changes) | msgspec.to_builtins(self.status)  # which omits emptied fields
             for key in fields if changes else fields.keys() & {"heartbeatTime", "message"}:
                 steps.append({"op": "add", "path": f"/status/{key}", "value": fields[key]})
             try:

@@ -1,5 +1,6 @@
 """The first half of each type of VolumeTransfer: checks it, provides the new copies, and stops the pods."""
 
+import asyncio
 import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
@@ -11,8 +12,9 @@ from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
 from contracts.volume_records import LIVE, REPLICA, RESTORED, Copy, DiskReport, Hold, Replica
-from skiff.backup import catalog
+from skiff.backup import manifests
 from skiff.backup.catalog import Consistency
+from skiff.backup.repository import Backups
 from skiff.backup.volume_data import new_repair_id
 from skiff.errors import CommandError
 from skiff.storage import copying, node_loss, preconditions, volume_pods
@@ -25,7 +27,7 @@ from skiff.storage.cluster import Volume, describe_claims, is_declared_off, is_r
 from skiff.storage.copying import GroupCopy
 from skiff.storage.operation import ClaimedOperation
 from skiff.storage.placement import Placement
-from skiff.storage.volume_backups import Repositories
+from skiff.storage.volume_backups import open_backups
 from skiff.storage.volume_locks import VolumeLocks
 
 #: A replica stays on a node that cannot take it for this long, as during a reboot, before another node gets one.
@@ -63,11 +65,11 @@ class Preparation:
         volumes: Sequence[Volume],
         locks: VolumeLocks,
         agents: TransferAgents,
-        repositories: Repositories,
+        backups: Backups | None,
     ) -> None:
         self._operation = operation
         self._cluster, self._spec, self._report = operation.cluster, operation.object.spec, operation.report
-        self._volumes, self._locks, self._agents, self._repositories = volumes, locks, agents, repositories
+        self._volumes, self._locks, self._agents, self._backups = volumes, locks, agents, backups
         self._title = describe_claims(volumes)
         self._source = volumes[0].node if volumes else ""
         self._requests = {request.name: request for request in self._spec.volumes}
@@ -109,7 +111,8 @@ class Preparation:
         await copy.copy_live(needs_listing=True)
         await copy.finish_running()
         results = await self._seal(copy)
-        replica = Replica(copy.destination.node, copy.milliseconds / 1000, tuple(copy.claims))
+        after = record.backup.sequence if record.backup else 0
+        replica = Replica(copy.destination.node, copy.milliseconds / 1000, tuple(copy.claims), afterBackup=after)
 
         def record_replica(volume: Volume) -> Obj:
             return volume.patch(replace(volume.record, replica=replace(replica, gaps=copy.gaps.get(volume.name, ""))))
@@ -305,10 +308,14 @@ class Preparation:
 
     async def _restore(self, volume: Volume, request: TransferVolume, destination: Agent) -> VolumeStatus:
         """Only this node gets the repository's password. It streams the data to the destination."""
-        backup = catalog.find_backup_by_id(await self._repositories.list(request.worker), request.snapshot)
+        backups = self._backups = self._backups or await open_backups(self._cluster)
+        backups.nodes |= {request.worker} - {""}
+        backup = await asyncio.to_thread(backups.find, request.snapshot)
         name, saved_name = volume.name, request.savedName or volume.name
-        saved, access = backup.volume(saved_name), self._repositories.access(request.worker)
-        self._report(f"restoring PVC {volume.claim} ({saved}) from {timestamps.format(backup.time)}")
+        if (entry := backup.volume(saved_name)) is None:
+            raise CommandError(f"backup {backup.short_id} has no volume {saved_name}")
+        saved, access = manifests.saved_data(entry), await asyncio.to_thread(backups.access, backup, entry.node)
+        self._report(f"restoring PVC {volume.claim} ({saved}) from backup {backup.short_id}")
         await destination.call(Receiver.check_space, saved.allocated_bytes)
         local = await self._agents.get(self._cluster.node_name)
         lacking = await local.call(Receiver.extract, name, access, saved_name, saved)

@@ -1,7 +1,8 @@
 """The messages between a coordinator and a node's agent: MessagePack with a length prefix, after an HTTP upgrade.
 
 The coordinator sends one `Call` at a time, and the agent ends it with a `Result`. Meanwhile, `Data` carries rsync's
-stream in both directions. A side that waits for the other gives up after TIMEOUT_SECONDS without any message.
+stream in both directions, or the body of the `StorageRequest` or `StorageResponse` that follows it.
+A side that waits for the other gives up after TIMEOUT_SECONDS without any message.
 
 Nodes of different versions talk to each other. So the names in `rpc` and the tags never change, a renamed field keeps
 its wire name with `msgspec.field(name=...)`, and new fields and parameters come last and have defaults.
@@ -9,7 +10,7 @@ its wire name with `msgspec.field(name=...)`, and new fields and parameters come
 
 import struct
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Annotated, Any, NamedTuple, TypeVar
 
 import msgspec
 
@@ -17,6 +18,10 @@ import msgspec
 PROTOCOL = b"skiff-storage/1"
 HEARTBEAT_SECONDS, TIMEOUT_SECONDS = 5.0, 60.0
 MAX_MESSAGE_BYTES = 64 << 20
+CHUNK_BYTES = 256 << 10
+#: Of a repository. restic stores the listing of a directory in one piece, about 60 MB for a million files.
+MAX_FILE_BYTES = 256 << 20
+REST_V2 = "application/vnd.x.restic.rest.v2"
 _LENGTH = struct.Struct("!I")
 #: Heartbeats only show that an agent is alive. Its disk may hang, or it may stall on purpose.
 CALL_SECONDS = 3600.0
@@ -66,7 +71,23 @@ class Progress(msgspec.Struct, tag="Progress"):
     text: str = ""
 
 
-Message = Call | Result | Data | Progress
+class StorageRequest(msgspec.Struct, tag="StorageRequest"):
+    """A request of restic's REST API, from the agent; see `skiff.storage.relay`."""
+
+    id: int
+    method: str
+    path: str
+    #: The bytes to read. A length of 0 reads to the end.
+    offset: Annotated[int, msgspec.Meta(ge=0, le=1 << 32)] = 0
+    length: Annotated[int, msgspec.Meta(ge=0, le=MAX_FILE_BYTES)] = 0
+
+
+class StorageResponse(msgspec.Struct, tag="StorageResponse"):
+    id: int
+    status: int
+
+
+Message = Call | Result | Data | Progress | StorageRequest | StorageResponse
 _DECODER: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(Message)
 
 

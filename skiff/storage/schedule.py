@@ -1,83 +1,68 @@
-"""The cluster's backup schedule. The API has where and how often; each node's file has its credentials."""
+"""The cluster's backup schedules. The API has where and when; each control-plane node has the credentials.
 
+Functions raise CommandError, OSError, StatusError or TransportError.
+"""
+
+import asyncio
+import hmac
+import secrets
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
 
 from apimachinery import Obj
-from component_base.clock import SystemClock
 from contracts import storage_operations as api
-from contracts.storage_operations import ClusterBackupSchedule, ScheduleSpec
-from kubeclient.rest import RestClient
-from skiff.backup import inventory, schedules
-from skiff.backup.schedules import RepositorySchedule
+from contracts.storage_operations import SCHEDULE_NAME, ClusterBackupSchedule
+from kubeclient.paths import path_segment
+from kubeclient.rest import MERGE_PATCH
+from skiff.backup import credentials, legacy_schedule
+from skiff.backup.credentials import HINT, StoredSchedule
+from skiff.backup.legacy_schedule import LegacySchedule
+from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
-from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
-from skiff.node.workflow import Reporter
+from skiff.storage.agent.backups import Identity, NodeBackups, control_plane_proof
+from skiff.storage.agent_client import Agent, UnknownMethodError
+from skiff.storage.cluster import Cluster
 
-PATH = f"{api.SCHEDULES}/{api.SCHEDULE_NAME}"
-HINT = "run `skiff backup schedule set --repository LOCATION --password-file FILE` on a control-plane node"
-
-
-async def read(client: RestClient) -> ScheduleSpec | None:
-    body = await client.find(PATH)
-    return msgspec.convert(body["spec"], ScheduleSpec) if body else None
+CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 
 
-def for_node(spec: ScheduleSpec, stored: RepositorySchedule) -> RepositorySchedule:
-    """Returns the cluster's schedule with the credentials that this node has stored."""
-    return RepositorySchedule(
-        access=stored.access,
-        every_seconds=spec.intervalSeconds,
-        revision=max(1, stored.revision),
-        share_storage_credentials=spec.shareStorageCredentials,
-        keep=spec.keep,
-        keep_daily=spec.keepDaily,
-        keep_weekly=spec.keepWeekly,
-        keep_monthly=spec.keepMonthly,
-        last=stored.last,
-    )
+def _path(name: str) -> str:
+    return f"{api.SCHEDULES}/{path_segment(name)}"
 
 
-def can_coordinate(layout: Layout) -> bool:
-    """Returns whether this is a control-plane node that follows the cluster's schedule. Raises CommandError."""
-    stored = schedules.load(layout)
-    return stored is not None and not stored.is_own and settings.require(layout).role != "worker"
+async def read_all(cluster: Cluster) -> dict[str, ClusterBackupSchedule]:
+    items = (await cluster.find(api.SCHEDULES) or {}).get("items", [])
+    return {found.metadata.name: found for found in msgspec.convert(items, list[ClusterBackupSchedule])}
 
 
-def load_unless_damaged(layout: Layout) -> RepositorySchedule | None:
-    """Returns this node's schedule. A damaged one counts as missing, so that it can be replaced or removed."""
-    try:
-        return schedules.load(layout)
-    except CommandError:
-        return None
+def default_name(schedules: Mapping[str, ClusterBackupSchedule]) -> str:
+    """Returns the schedule of a command that names none: the only one that is on, or else SCHEDULE_NAME."""
+    active = [name for name, found in schedules.items() if not found.spec.suspend] or list(schedules)
+    if len(active) > 1 and SCHEDULE_NAME not in active:
+        raise CommandError(f"there are several schedules; name one of {', '.join(active)}")
+    return active[0] if len(active) == 1 else SCHEDULE_NAME
 
 
-def check_password_is_spare(layout: Layout, replacement: str = "") -> None:
-    """Raises CommandError if the cluster's schedule needs this node's credentials, of which a node has only one set.
+async def require(cluster: Cluster, name: str) -> ClusterBackupSchedule:
+    """Returns the schedule of this name, or without one the default."""
+    schedules = await read_all(cluster)
+    if not schedules:
+        raise CommandError(f"the cluster has no backup schedule; {HINT}")
+    if (name := name or default_name(schedules)) not in schedules:
+        raise CommandError(f"there is no schedule {name!r}, only {', '.join(schedules)}")
+    return schedules[name]
 
-    `replacement` is the repository whose credentials it would have instead.
-    """
-    config = settings.require(layout)
-    stored = load_unless_damaged(layout)
-    if config.role == "worker" or stored is None or str(stored.access) == replacement:
-        return
 
-    async def is_needed(client: RestClient) -> bool:
-        spec = await read(client)
-        if spec is None or spec.suspend or spec.repository != str(stored.access):
-            return False
-        nodes = await client.get("/api/v1/nodes", {"labelSelector": "node-role.kubernetes.io/control-plane"})
-        return all(node["metadata"]["name"] == config.node_name for node in nodes["items"])
-
-    if inventory.call_api(config, layout, is_needed):
-        raise CommandError(
-            f"--this-node: the cluster's backups to {stored.access} would stop, since no other control-plane node has "
-            "their password; with --all-nodes, this command applies to the cluster's schedule"
-        )
+def access_for(cluster: Cluster, schedule: ClusterBackupSchedule) -> RepositoryAccess:
+    if (access := credentials.repositories(cluster.layout).get(schedule.spec.repository)) is None:
+        raise CommandError(f"node {cluster.node_name} has no password for {schedule.spec.repository}; {HINT}")
+    return access
 
 
 def check_location(layout: Layout, location: str) -> None:
@@ -85,41 +70,150 @@ def check_location(layout: Layout, location: str) -> None:
         raise CommandError("--repository: it must not be inside the volumes directory")
 
 
+async def identify(cluster: Cluster, agent: Agent) -> Identity:
+    """Returns what an agent says about its node. If that has a `proof`, it is a control-plane node."""
+    challenge = secrets.token_bytes()
+    identity = await agent.call(NodeBackups.identify, challenge)
+    expected = control_plane_proof(cluster.layout, agent.node, challenge)
+    if identity.proof and not hmac.compare_digest(identity.proof, expected):
+        raise CommandError("it does not have this node's CA key; is a key rotation in progress?")
+    return identity
+
+
 async def publish(
-    layout: Layout, planned: RepositorySchedule, current: Obj | None, suspend: bool, client: RestClient
+    cluster: Cluster,
+    name: str,
+    entry: StoredSchedule,
+    current: ClusterBackupSchedule | None,
+    annotations: Mapping[str, str | None],
 ) -> None:
-    """Writes the cluster's schedule and this node's file. Raises StatusError if the object is no longer `current`."""
-    earlier = current["spec"].get("credentialsRevision", 0) if current else 0
-    planned = replace(planned, revision=planned.revision or max(earlier + 1, int(SystemClock().now() * 1000)))
-    policy = planned.pending.policy if planned.pending else planned.retention
-    spec = ScheduleSpec(
-        repository=str(planned.access),
-        intervalSeconds=int(planned.every_seconds),
-        credentialsRevision=planned.revision,
-        shareStorageCredentials=planned.share_storage_credentials,
-        keep=policy.keep,
-        keepDaily=policy.keep_daily,
-        keepWeekly=policy.keep_weekly,
-        keepMonthly=policy.keep_monthly,
-        suspend=suspend,
-    )
-    body = api.manifest(ClusterBackupSchedule, spec, name=api.SCHEDULE_NAME)
+    """Writes a schedule with a new revision to the API and to this node. Fails if the API no longer has `current`."""
+    spec = replace(entry.spec, credentialsRevision=_next_revision(cluster, current))
+    body = api.manifest(ClusterBackupSchedule, spec, name=name)
     if current is None:
-        await client.create(api.SCHEDULES, body)
+        await cluster.client.create(api.SCHEDULES, body)
     else:
-        await client.replace(PATH, current | {"spec": body["spec"]})
-    schedules.save(layout, planned)
+        metadata = {"resourceVersion": current.metadata.resourceVersion, "annotations": annotations}
+        patch = {"metadata": metadata, "spec": dict.fromkeys(spec.__struct_fields__) | body["spec"]}
+        await cluster.client.patch(_path(name), patch, MERGE_PATCH)
+    if entry.access.password:
+        credentials.save(cluster.layout, name, replace(entry, spec=spec))
 
 
-async def carry_over(layout: Layout, report: Reporter, client: RestClient) -> None:
-    """Publishes this control-plane node's schedule if an earlier version wrote it, or a restore has lost it.
+def _next_revision(cluster: Cluster, current: ClusterBackupSchedule | None) -> int:
+    revisions = [int(cluster.clock.now() * 1000), current.spec.credentialsRevision if current else 0]
+    with suppress(CommandError):
+        revisions += [entry.spec.credentialsRevision for entry in credentials.load(cluster.layout).values()]
+    return max(revisions) + 1
 
-    Nodes that are upgraded later keep theirs as their own, since their passwords and credentials may differ.
+
+def listed(schedule: ClusterBackupSchedule, annotation: str) -> set[str]:
+    """Returns the entries of an annotation that is a list."""
+    return set(schedule.metadata.annotations.get(annotation, "").split())
+
+
+async def record_relayed(cluster: Cluster, name: str, node: Obj, had_access: bool) -> None:
+    """Notes that a worker never needs the storage credentials again, and whether it has just removed its own."""
+
+    async def attempt() -> None:
+        current = await require(cluster, name)
+        shared, withdrawn = listed(current, api.SHARED_WITH_ANNOTATION), listed(current, api.WITHDRAW_ANNOTATION)
+        if had_access or node["metadata"]["uid"] in shared:
+            lists = {
+                api.SHARED_WITH_ANNOTATION: shared - {node["metadata"]["uid"]},
+                api.WITHDRAW_ANNOTATION: withdrawn | {node["metadata"]["name"]},
+            }
+            annotations = {key: " ".join(sorted(values)) or None for key, values in lists.items()}
+            metadata = {"resourceVersion": current.metadata.resourceVersion, "annotations": annotations}
+            await cluster.client.patch(_path(name), {"metadata": metadata}, MERGE_PATCH)
+
+    await cluster.retry(attempt, 409)
+
+
+async def distribute(cluster: Cluster, name: str) -> list[str]:
+    """Gives the other control-plane nodes a schedule's credentials. Returns their problems."""
+    entry = credentials.load(cluster.layout)[name]
+
+    async def store(agent: Agent) -> None:
+        identity = await identify(cluster, agent)
+        if identity.proof and identity.has_relay:
+            await agent.call(NodeBackups.store_schedule, name, entry)
+
+    nodes = await cluster.nodes()
+    peers = {key: node for key, node in nodes.items() if _is_control_plane(node) and key != cluster.node_name}
+    return await _on_each(cluster, peers, store)
+
+
+async def turn_off(cluster: Cluster, name: str) -> list[str]:
+    """Suspends a schedule, and has the nodes remove its credentials. Returns their problems.
+
+    The object stays, since a control-plane node that is down now would otherwise publish it again.
     """
-    stored = schedules.load(layout)
-    if stored is None or stored.is_chosen or stored.revision == schedules.RESTORED_REVISION:
+    current = await require(cluster, name)
+    name = current.metadata.name
+    spec = {"suspend": True, "credentialsRevision": _next_revision(cluster, current)}
+    await cluster.client.patch(_path(name), {"spec": spec}, MERGE_PATCH)
+
+    async def forget(agent: Agent) -> None:
+        with suppress(UnknownMethodError):
+            await agent.call(NodeBackups.forget_schedule, name, current.spec.repository)
+        if name == SCHEDULE_NAME:
+            await agent.call(NodeBackups.unschedule_legacy)
+
+    return await _on_each(cluster, {cluster.node_name: {}} | await cluster.nodes(), forget)
+
+
+def _is_control_plane(node: Obj) -> bool:
+    return CONTROL_PLANE_LABEL in (node["metadata"].get("labels") or {})
+
+
+async def _on_each(cluster: Cluster, nodes: Mapping[str, Obj], work: Callable[[Agent], Awaitable[None]]) -> list[str]:
+    async def attempt(name: str) -> str:
+        try:
+            async with cluster.agent(name, nodes[name]) as agent:
+                await work(agent)
+        except (CommandError, OSError) as error:
+            return str(error)
+        return ""
+
+    return list(filter(None, await asyncio.gather(*map(attempt, nodes))))
+
+
+async def carry_over(cluster: Cluster) -> None:
+    """Publishes this control-plane node's schedules if an earlier version wrote them, or a restore has lost them."""
+    if not cluster.layout.backup_credentials.exists() and (legacy := legacy_schedule.load(cluster.layout)):
+        await _adopt(cluster, legacy)
+    stored = credentials.load(cluster.layout)
+    schedules = await read_all(cluster) if stored else {}
+    for name, entry in stored.items():
+        current = schedules.get(name)
+        is_lost = current is None or entry.spec.credentialsRevision > current.spec.credentialsRevision
+        if is_lost and entry.spec.credentialsRevision:
+            await publish(cluster, name, entry, current, {api.SHARED_WITH_ANNOTATION: None})
+            cluster.report(f"all nodes are backed up to {entry.access}")
+
+
+async def _adopt(cluster: Cluster, legacy: LegacySchedule) -> None:
+    """The new revision makes the control-plane nodes of the earlier version leave the backups to upgraded ones."""
+    schedules = await read_all(cluster)
+    current = schedules.get(SCHEDULE_NAME)
+    if legacy.is_own or (current is None and legacy.revision > 1):
+        for found in schedules.values():
+            access = replace(legacy.access, location=found.spec.repository)
+            if not found.spec.suspend and legacy.is_covered_by(access, found.spec, cluster.clock.now()):
+                break
+        else:
+            name = legacy_schedule.schedule_name(cluster.node_name) if current else SCHEDULE_NAME
+            await publish(cluster, name, StoredSchedule(legacy.access, legacy.spec), schedules.get(name), {})
+            cluster.report(f"this node's backups to {legacy.access} continue as the schedule {name}, for all nodes")
+            return
+    elif current and (current.spec.repository, current.spec.credentialsRevision) == (
+        str(legacy.access),
+        legacy.revision,
+    ):
+        workers = [node["metadata"]["uid"] for node in (await cluster.nodes()).values() if not _is_control_plane(node)]
+        shared = " ".join(workers) if current.spec.shareStorageCredentials else ""
+        entry = StoredSchedule(legacy.access, current.spec)
+        await publish(cluster, SCHEDULE_NAME, entry, current, {api.SHARED_WITH_ANNOTATION: shared or None})
         return
-    current = await client.find(PATH)
-    if current is None or stored.revision > current["spec"].get("credentialsRevision", 0):
-        await publish(layout, stored, current, False, client)
-        report(f"all nodes are backed up to {stored.access}")
+    credentials.save(cluster.layout, credentials.INHERITED, credentials.inherited(legacy.access))

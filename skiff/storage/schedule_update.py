@@ -1,65 +1,52 @@
-"""Changes the schedule of backups to a repository, for `skiff backup schedule set` and for config.yaml."""
+"""Changes a schedule of backups to a repository, for `skiff backup schedule set` and for config.yaml."""
 
+import asyncio
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-import msgspec
 from msgspec.structs import replace
 
-from apimachinery import Obj
+from component_base.clock import SystemClock
+from contracts.backup_manifests import Manifest
 from contracts.incarnation import RESUME_COMMAND
-from contracts.storage_operations import ScheduleSpec
-from skiff.backup import (
-    attempts,
-    catalog,
-    inventory,
-    repository_check,
-    schedule_changes,
-    schedules,
-    storage_variables,
-    suspension,
-    worker_passwords,
-)
+from contracts.storage_operations import SHARED_WITH_ANNOTATION, WITHDRAW_ANNOTATION
+from skiff.backup import credentials, repository_check, retention, schedule_changes, storage_variables, worker_passwords
+from skiff.backup.credentials import StoredSchedule
+from skiff.backup.records import Catalog
+from skiff.backup.repository import cluster_id_of
 from skiff.backup.restic import RepositoryAccess, Restic, read_password, with_absolute_paths
-from skiff.backup.schedules import RepositorySchedule
+from skiff.backup.retention import AppliedRetention, RetentionPolicy
 from skiff.errors import CommandError
-from skiff.node.config import settings
 from skiff.node.config.backup_schedule import ScheduleChange
 from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
-from skiff.storage import cluster, retention_changes, schedule
-from skiff.storage.retention_changes import Impact
+from skiff.storage import repository_lease, schedule
+from skiff.storage.cluster import Cluster, run
 
 
 class ScheduleUpdate:
-    """Reads the cluster's schedule or this node's own, and changes it once. Raises CommandError, OSError."""
+    """Reads a schedule, or without a `name` the default one, and changes it once. Raises CommandError, OSError."""
 
-    def __init__(self, layout: Layout, is_own: bool, report: Reporter) -> None:
+    def __init__(self, layout: Layout, name: str, report: Reporter) -> None:
         self._layout = layout
-        self._config = settings.require(layout)
         self._report = report
-        self._object: Obj | None = None
-        self.is_own = is_own
-        #: This node's file.
-        self.stored = schedule.load_unless_damaged(layout)
+        schedules = run(layout, report, schedule.read_all)
+        self.name = name or schedule.default_name(schedules)
+        self._object = schedules.get(self.name)
         #: The settings before the change, with the credentials that this node has for them.
-        self.current = self.stored
-        self.is_suspended = False
-        #: Set by `commit`.
-        self.is_repository_empty = False
-        if not is_own:
-            self._object = inventory.call_api(self._config, layout, lambda client: client.find(schedule.PATH))
+        self.current: StoredSchedule | None = None
+        #: Whether the repository has backups of this schedule. Set by `commit`.
+        self.has_backups = False
         if self._object:
-            spec = msgspec.convert(self._object["spec"], ScheduleSpec)
-            known = self.stored
-            if known is None or str(known.access) != spec.repository:
-                known = replace(schedule_changes.DEFAULTS, access=RepositoryAccess(spec.repository, ""))
-            self.current = schedule.for_node(spec, known)
-            self.is_suspended = spec.suspend
+            access = RepositoryAccess(self._object.spec.repository, "")
+            with suppress(CommandError):  # a damaged file must be replaceable
+                access = credentials.repositories(layout).get(access.location, access)
+            self.current = StoredSchedule(access, self._object.spec)
 
-    def plan(self, change: ScheduleChange, environment: Mapping[str, str]) -> RepositorySchedule:
+    def plan(self, change: ScheduleChange, environment: Mapping[str, str]) -> StoredSchedule:
         """Returns the schedule after `change`. `environment` has the credentials for which it names no file."""
         current = self.current or schedule_changes.DEFAULTS
         password = environment.get("RESTIC_PASSWORD", "")
@@ -72,21 +59,18 @@ class ScheduleUpdate:
                 raise CommandError(f"{change.environment_file} must have lines of NAME=VALUE in UTF-8") from None
             environment = dict(line.strip().partition("=")[::2] for line in lines)
         access = schedule_changes.changed_access(current.access, change, password, with_absolute_paths(environment))
-        worker_passwords.check_owner(access.password, self._config.role, self._config.node_name)
+        worker_passwords.check_owner(access.password, "control-plane", "")
         schedule.check_location(self._layout, access.location)
-        changed = schedule_changes.apply(current, change, access)
-        return replace(changed, revision=0, is_chosen=self.is_own, pending=None)
+        spec = change.apply(replace(current.spec, repository=str(access)), host_time_zone(), SystemClock().now())
+        return StoredSchedule(access, spec)
 
-    def has_password(self, planned: RepositorySchedule) -> bool:
-        """Returns whether this node's stored credentials are for the repository of `planned`."""
-        return self.stored is not None and str(self.stored.access) == str(planned.access)
+    def has_password(self, planned: StoredSchedule) -> bool:
+        """Returns whether the schedule already had this repository, and this node its password."""
+        return bool(self.current and self.current.access.password and str(self.current.access) == str(planned.access))
 
-    @property
-    def exists(self) -> bool:
-        """Whether the API has the cluster's schedule."""
-        return self._object is not None
-
-    def commit(self, planned: RepositorySchedule, confirm: Callable[[Impact], None] | None, is_named: bool) -> None:
+    def commit(
+        self, planned: StoredSchedule, confirm: Callable[[Sequence[Manifest]], None] | None, is_named: bool
+    ) -> None:
         """Opens or creates the repository, and stores the result of `plan`.
 
         If backups would expire by the change, `confirm` is called first, and raises to cancel it.
@@ -95,58 +79,55 @@ class ScheduleUpdate:
         and does a suspended schedule continue.
         """
         layout, report = self._layout, self._report
-        with schedules.backup_lock(layout, report):
-            if suspension.is_suspended(self._config, layout):
-                raise CommandError(f"this cluster is a restored copy; run {RESUME_COMMAND} before you schedule backups")
-            if self.is_own:
-                schedule.check_password_is_spare(layout, replacement=str(planned.access))
-            self._open_repository(planned.access, create=is_named)
+        if run(layout, report, repository_lease.is_suspended):
+            raise CommandError(f"this cluster is a restored copy; run {RESUME_COMMAND} before you schedule backups")
+        catalog = self._open_repository(planned.access, create=is_named)
+        planned = replace(planned, spec=replace(planned.spec, suspend=planned.spec.suspend and not is_named))
         for line in schedule_changes.difference(self.current, planned):
             report(line)
-        if self.exists and self.stored and self.stored.is_own:
-            changes = schedule_changes.difference(self.stored, planned)
-            report("; ".join(["this replaces the node's own schedule", *changes]))
-        # Without the lock, since backups must not wait for someone to respond.
-        planned = self._protect_backups(planned, confirm)
-        with schedules.backup_lock(layout, report):
-            if self.is_own:
-                self._save_own(planned)
-            else:
-                publish = partial(schedule.publish, layout, planned, self._object, self.is_suspended and not is_named)
-                inventory.call_api(self._config, layout, publish)
-            if not self.has_password(planned):
-                attempts.forget(layout, "repository")
-        if self.stored and not self.has_password(planned):
-            report(f"the backups in {self.stored.access} stay; keep its password, which this node no longer stores")
-        if planned.pending:
-            report(schedules.pending_warning(planned.pending))
+        doomed = self._expired_by(planned, catalog)
+        if doomed and confirm:
+            confirm(doomed)
+        run(layout, report, partial(self._publish, planned, bool(doomed and confirm)))
+        if doomed and not confirm:
+            names = " ".join(backup.short_id for backup in doomed)
+            report(f"warning: unless you raise the retention again, these backups expire after a week: {names}")
+        if self.current and str(self.current.access) != str(planned.access):
+            report(f"the backups in {self.current.access} stay; keep its password, which this schedule no longer has")
 
-    def _open_repository(self, access: RepositoryAccess, create: bool) -> None:
+    def _open_repository(self, access: RepositoryAccess, create: bool) -> Catalog:
         """Checks that the credentials to be stored suffice, without the rest of this command's environment."""
-        environment = storage_variables.unattended_environment(os.environ)
-        restic = Restic(access, self._layout.backup_cache / "restic", self._report, environment=environment)
-        snapshots = repository_check.open_repository(self._layout, restic, create)
-        self.is_repository_empty = not snapshots
-        worker_passwords.check_contents(access.password, catalog.parse(snapshots))
+        restic = Restic(access, None, self._report, environment=storage_variables.unattended_environment(os.environ))
+        repository_check.require_mounts(self._layout, access)
+        return Catalog.parse(str(access), restic.snapshots(create=create))
 
-    def _protect_backups(
-        self, planned: RepositorySchedule, confirm: Callable[[Impact], None] | None
-    ) -> RepositorySchedule:
-        layout, report = self._layout, self._report
-        nodes = [] if self.is_own else list(cluster.run(layout, report, cluster.Cluster.nodes))
-        stored = self.stored
-        if stored and self.current and str(stored.access) == str(self.current.access):
-            # The retention may have been raised since this node has last got it.
-            stored = replace(stored, **msgspec.structs.asdict(stored.retention.union(self.current.retention)))
-        if confirm is None:
-            return retention_changes.delay(layout, stored, planned, nodes, report)
-        before = retention_changes.in_force(stored, planned)
-        if impact := retention_changes.find_impact(layout, before, planned, nodes, report):
-            confirm(impact)
-        return planned
+    def _expired_by(self, planned: StoredSchedule, catalog: Catalog) -> list[Manifest]:
+        cluster_id = cluster_id_of(self._layout)
+        own = [backup for backup in catalog.manifests(cluster_id) if backup.schedule == self.name]
+        self.has_backups = bool(own)
+        before = catalog.last(cluster_id).state.retention.get(self.name, AppliedRetention()).policy
+        if self.current and str(self.current.access) == catalog.location:  # it may have been raised since
+            before = before.union(RetentionPolicy.of(self.current.spec))
+        return retention.expired_by_change(own, before, RetentionPolicy.of(planned.spec), SystemClock().now())
 
-    def _save_own(self, planned: RepositorySchedule) -> None:
-        latest = schedule.load_unless_damaged(self._layout)
-        if latest and schedule_changes.difference(self.stored, latest):
-            raise CommandError("the schedule was changed meanwhile; run this again")
-        schedules.save(self._layout, planned)
+    async def _publish(self, planned: StoredSchedule, is_confirmed: bool, cluster: Cluster) -> None:
+        annotations: dict[str, str | None] = {}
+        if self.current and self.current.access != planned.access:
+            planned = replace(planned, spec=replace(planned.spec, shareStorageCredentials=False))
+            annotations[SHARED_WITH_ANNOTATION] = None
+            if self.has_password(planned) and self.current.access.password == planned.access.password:
+                annotations[WITHDRAW_ANNOTATION] = None
+        await schedule.publish(cluster, self.name, planned, self._object, annotations)
+        if is_confirmed:
+            writer = repository_lease.new_writer(cluster, planned.access)
+
+            async def record() -> None:
+                known = await repository_lease.circumstances(cluster, str(planned.access))
+                await asyncio.to_thread(writer.confirm_retention, self.name, RetentionPolicy.of(planned.spec), known)
+
+            await repository_lease.hold(cluster, writer, record)
+
+
+def host_time_zone() -> str:
+    """Returns the name of the host's time zone, or UTC if it has none; see localtime(5)."""
+    return os.path.realpath("/etc/localtime").partition("/zoneinfo/")[2].removeprefix("Etc/UTC") or "UTC"

@@ -16,31 +16,31 @@ from component_base.clock import SystemClock
 from contracts.storage_operations import Phase, TransferSpec, VolumeStatus, VolumeTransfer, describe_problems
 from contracts.volume_records import LIVE, Repair, generation_proof, held_notice
 from kubelet.volumes.local_path_store import DIVERGED, MIGRATED
+from skiff.backup.repository import Backups
 from skiff.errors import CommandError
 from skiff.storage import volume_pods
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_ready
 from skiff.storage.operation import FAILURES, ClaimedOperation, LostOperationError, describe_failure
 from skiff.storage.preparation import Preparation, TransferAgents
-from skiff.storage.volume_backups import Repositories
 from skiff.storage.volume_locks import VolumeLocks
 
 MAX_HISTORY = 20
 
 
-async def start(cluster: Cluster, spec: TransferSpec, repositories: Repositories | None = None) -> list[str]:
+async def start(cluster: Cluster, spec: TransferSpec, backups: Backups | None = None) -> list[str]:
     """Creates a transfer and coordinates it; see `coordinate`."""
     operation = await ClaimedOperation.create(cluster, VolumeTransfer, spec, spec.type.lower())
-    return await coordinate(operation, repositories or Repositories(cluster))
+    return await coordinate(operation, backups)
 
 
-async def coordinate(operation: ClaimedOperation[VolumeTransfer], repositories: Repositories) -> list[str]:
+async def coordinate(operation: ClaimedOperation[VolumeTransfer], backups: Backups | None = None) -> list[str]:
     """Runs a transfer to its end, and returns its problems. Raises CommandError if it fails and changes nothing."""
     locks = VolumeLocks(operation)
     async with AsyncExitStack() as cleanup:
         agents = TransferAgents(operation, cleanup)
         try:
-            problems = await operation.supervise(_run(operation, locks, agents, repositories))
+            problems = await operation.supervise(_run(operation, locks, agents, backups))
         except FAILURES as error:
             if isinstance(error, LostOperationError) or operation.status.phase == Phase.SWITCHING:
                 raise
@@ -57,18 +57,20 @@ async def coordinate(operation: ClaimedOperation[VolumeTransfer], repositories: 
 
 
 async def _run(
-    operation: ClaimedOperation[VolumeTransfer], locks: VolumeLocks, agents: TransferAgents, repositories: Repositories
+    operation: ClaimedOperation[VolumeTransfer], locks: VolumeLocks, agents: TransferAgents, backups: Backups | None
 ) -> list[str]:
     volumes = await locks.acquire()
     if operation.status.phase != Phase.SWITCHING:
         await operation.write(volumes=tuple(VolumeStatus(v.name, str(v.claim), v.node) for v in volumes))
-        results = tuple(await Preparation(operation, volumes, locks, agents, repositories).run())
+        results = tuple(await Preparation(operation, volumes, locks, agents, backups).run())
         if operation.object.spec.type == "Replicate":
             await operation.write(volumes=results)
             return describe_problems((), results)
         await operation.write(phase=Phase.SWITCHING, volumes=results)
     by_name = {result.name: result for result in operation.status.volumes}
-    volumes = await locks.update(partial(_switch, by_name))
+    volumes = await locks.update(
+        partial(_switch, by_name, is_chosen=operation.object.spec.type in ("Restore", "Select"))
+    )
     volumes = [volume for volume in volumes if volume.record.generation == by_name[volume.name].generation]
     problems = describe_problems((), by_name.values())
     problems += [held_notice(str(volume.claim)) for volume in volumes if volume.record.repair]
@@ -82,7 +84,7 @@ async def _run(
     return problems
 
 
-def _switch(results: Mapping[str, VolumeStatus], volume: Volume) -> Obj | None:
+def _switch(results: Mapping[str, VolumeStatus], volume: Volume, is_chosen: bool = False) -> Obj | None:
     result, old = results[volume.name], volume.record
     if old.generation >= result.generation or not old.stopped:  # pods may have written to it since
         return None
@@ -90,7 +92,7 @@ def _switch(results: Mapping[str, VolumeStatus], volume: Volume) -> Obj | None:
     chosen = {result.generation - 1: result.node} if result.copy == LIVE else {}
     history = dict(sorted({**chosen, **old.history, old.generation: volume.node}.items())[-MAX_HISTORY:])
     record = replace(old, generation=result.generation, origin=result.copy, history=history, replica=None)
-    record = replace(record, switchTime=int(SystemClock().now()))
+    record = replace(record, switchTime=int(SystemClock().now()), chosen=old.chosen or is_chosen)
     record = record.held_for(Repair(result.repairId) if result.repairId else None)
     return volume.patch(replace(record, stopped=False), result.node, result.path)
 

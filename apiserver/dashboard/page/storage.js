@@ -55,7 +55,8 @@ export const VolumesPage = ({ namespace }) => html`<${Stack}>
 function ClusterBackups() {
   const kinds = ["clusterbackupschedules", "clusterbackups"].map((plural) => kindOf(`storage.skiff.dev/${plural}`));
   const [schedules, backups] = kinds.map((kind) => useObjects(kind ? pathOf(kind) : null));
-  const spec = schedules.items[0]?.spec;
+  const active = schedules.items.filter(({ spec }) => !spec.suspend);
+  const timing = (spec) => (spec.cron ? `At ${spec.cron} in ${spec.timeZone ?? "UTC"}` : `Every ${age(0, 1000 * (spec.intervalSeconds ?? 86400))}`);
   const started = (backup) => Date.parse(backup.metadata.creationTimestamp) / 1000;
   const rows = [...backups.items].sort((a, b) => started(b) - started(a)).slice(0, SHOWN_BACKUPS).map((backup) => [
     html`<${ObjectLink} kind=${kinds[1]} name=${backup.metadata.name} />`,
@@ -64,8 +65,8 @@ function ClusterBackups() {
     html`<${Severity} severity=${PHASES[backup.status?.phase] ?? "unknown"}>${backup.status?.phase ?? "Pending"}<//><${Remark}>${backup.status?.message}<//>`,
   ]);
   return html`<${Panel} title="Schedule and recent runs"><${Loaded} sources=${[schedules, backups]}>
-    ${spec && !spec.suspend
-      ? html`<${Text} size="sm" className="wrap">Every ${age(0, 1000 * spec.intervalSeconds)} to ${spec.repository}<//>`
+    ${active.length > 0
+      ? active.map(({ metadata, spec }) => html`<${Text} key=${metadata.name} size="sm" className="wrap">${timing(spec)} to ${spec.repository}<//>`)
       : html`<${Text} size="sm">Backups of the whole cluster are not scheduled.<//><${Command} text="skiff backup schedule set --repository DIRECTORY --password-file FILE" />`}
     <${ResultTable} result=${backups} rows=${rows} columns=${["Name", "Type", "Started", "Result"]} empty="" /><//><//>`;
 }

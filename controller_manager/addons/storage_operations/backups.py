@@ -2,8 +2,18 @@
 
 from collections.abc import Mapping, Sequence
 
+from msgspec.structs import replace
+
 from apimachinery import timestamps
-from contracts.storage_operations import BackupSpec, ClusterBackup, ClusterBackupSchedule, Phase, current_cycle
+from contracts.storage_operations import (
+    MIN_BACKUP_INTERVAL_SECONDS,
+    BackupSpec,
+    ClusterBackup,
+    ClusterBackupSchedule,
+    Phase,
+    current_cycle,
+    runs_of,
+)
 from controller_manager.views import Node
 
 #: A new schedule leaves its first backup to the command that has created it, and a new node has time to start.
@@ -20,36 +30,59 @@ def next_backup(
 
     A node that has joined or returned is backed up at once, and one that has failed after a tenth of the interval.
     """
-    if schedule.spec.suspend or any(not backup.status.phase.is_final for backup in backups):
+    runs = [run for run in runs_of(schedule, backups, now) if run.is_scheduled and not run.spec.verify]
+    unfinished = [run for run in runs if not run.status.phase.is_final]
+    # One that only waits for late nodes does not keep the others from their next backup.
+    if schedule.spec.suspend or any(not run.status.lateNodes for run in unfinished):
         return None
-    interval = schedule.spec.intervalSeconds
-    cycle = current_cycle([backup for backup in backups if _created(backup) <= now + interval])
-    if not cycle:
+    late = {name for run in unfinished for name in run.status.lateNodes}
+    full = BackupSpec(schedule=schedule.metadata.name)
+    if not (cycle := current_cycle(runs)):
         created = timestamps.parse_or(schedule.metadata.creationTimestamp, 0.0)
-        return (created + FIRST_DELAY_SECONDS if created <= now + FIRST_DELAY_SECONDS else now), BackupSpec()
-    retry = timestamps.parse_or(cycle[-1].status.completionTime, 0.0) + interval / 10
+        first = max(created, schedule.spec.credentialsRevision / 1000) + FIRST_DELAY_SECONDS
+        return (first if first <= now + 2 * FIRST_DELAY_SECONDS else now), full
+    retry = timestamps.parse_or(cycle[-1].status.completionTime, cycle[-1].created) + schedule.spec.period(now) / 10
     if cycle[0].status.phase == Phase.FAILED:
-        return retry, BackupSpec()
+        return retry, full
     results = {node.name: node for backup in cycle for node in backup.status.nodes}
     tried = {*results, *(name for backup in cycle for name in backup.spec.nodes)}
     due = {}
     for name, node in nodes.items():
-        if node.is_available and not (name in results and results[name].snapshot):
+        if node.is_available and name not in late and not (name in results and results[name].snapshot):
             ready = next(condition for condition in node.status.conditions if condition.type == "Ready")
             since = timestamps.parse_or(ready.lastTransitionTime, 0.0)
-            has_returned = since > _created(cycle[-1]) and len(cycle) < MAX_EARLY_RETRIES
+            has_returned = since > cycle[-1].created and len(cycle) < MAX_EARLY_RETRIES
             due[name] = min(retry, since + FIRST_DELAY_SECONDS) if has_returned or name not in tried else retry
-    regular = _created(cycle[0]) + interval
+    regular = schedule.spec.next_time(cycle[0].created)
     if due and max(now, first := min(due.values())) < regular:
-        return first, BackupSpec(tuple(sorted(name for name, time in due.items() if time <= max(first, now))))
-    return regular, BackupSpec()
+        return first, replace(full, nodes=tuple(sorted(name for name, time in due.items() if time <= max(first, now))))
+    return regular, full
 
 
-def expired(backups: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+def next_verification(
+    schedule: ClusterBackupSchedule, backups: Sequence[ClusterBackup], now: float
+) -> tuple[float, BackupSpec] | None:
+    """Returns the next test restore and when it is due. `backups` are sorted oldest first."""
+    runs, interval = runs_of(schedule, backups, now), schedule.spec.verifyIntervalSeconds
+    is_busy = any(not (run.status.phase.is_final or run.status.lateNodes) for run in runs)
+    if schedule.spec.suspend or not interval or is_busy or not any(run.status.backup for run in runs):
+        return None
+    interval = max(interval, MIN_BACKUP_INTERVAL_SECONDS)
+    times = [
+        run.created + (interval / 10 if run.status.phase == Phase.FAILED else interval)
+        for run in runs
+        if run.spec.verify and run.is_automatic
+    ]
+    return (times[-1] if times else now), BackupSpec(verify=True, schedule=schedule.metadata.name)
+
+
+def expired(
+    schedules: Sequence[ClusterBackupSchedule], backups: Sequence[ClusterBackup], now: float
+) -> list[ClusterBackup]:
     """Returns the finished objects that are no longer needed. `backups` are sorted oldest first."""
-    kept = [*backups[-HISTORY_LIMIT:], *current_cycle(backups), *[b for b in backups if b.spec.verify][-1:]]
+    kept = list(backups[-HISTORY_LIMIT:])
+    for schedule in schedules:
+        runs = runs_of(schedule, backups, now)
+        for subset in (runs, [run for run in runs if run.is_scheduled]):
+            kept += [*current_cycle(subset), *[run for run in subset if run.spec.verify][-1:]]
     return [backup for backup in backups if backup.status.phase.is_final and backup not in kept]
-
-
-def _created(backup: ClusterBackup) -> float:
-    return timestamps.parse_or(backup.metadata.creationTimestamp, 0.0)

@@ -42,6 +42,8 @@ CLUSTER = "/"
 MAX_REPLICATIONS_PER_NAMESPACE = 2
 #: The cache of transfers may lag behind that of volumes.
 ORPHANED_LOCK_SECONDS = 60.0
+#: Timers do not follow a step of the clock, or the time for which a host has slept.
+CLOCK_POLL_SECONDS = 300.0
 TRANSFER_TTL_SECONDS = 7 * 86_400.0
 _WORKLOAD_VIEWS = {"deployments": Deployment, "statefulsets": StatefulSet, "cronjobs": CronJob}
 
@@ -108,7 +110,9 @@ class StorageOperationsController(Controller):
             self._operations = informers
             informers[api.SCHEDULES].add_key_handler(self._enqueue_all)
             for collection in (api.BACKUPS, api.TRANSFERS):
-                informers[collection].add_key_handler(self._enqueue_all, change_key=lambda obj: obj.status.phase)
+                informers[collection].add_key_handler(
+                    self._enqueue_all, change_key=lambda obj: (obj.status.phase, obj.status.lateNodes)
+                )
             self._enqueue_all()
             await asyncio.Event().wait()
 
@@ -127,19 +131,25 @@ class StorageOperationsController(Controller):
 
     def _reconcile_cluster(self, now: float) -> Plan:
         past = self._list(api.BACKUPS)
-        expired: list[Operation] = [*backups.expired(past), *_expired_transfers(self._list(api.TRANSFERS), now)]
+        schedules = list(self._operations[api.SCHEDULES].values()) if self._operations else []
+        expired: list[Operation] = [
+            *backups.expired(schedules, past, now),
+            *_expired_transfers(self._list(api.TRANSFERS), now),
+        ]
         actions: list[Action] = [Delete(old.path, old.metadata.uid) for old in expired]
         for storage_node in self._nodes.values():
             if storage_node.out_of_service == api.FAILOVER_TAINT_VALUE and storage_node.node.is_available:
                 actions.append(_remove_taint(storage_node.node))
         delay = None
-        schedule = self._operations[api.SCHEDULES].get(api.SCHEDULE_NAME) if self._may_start_operations else None
-        if schedule and (planned := backups.next_backup(schedule, past, dict(self._node_informer.items()), now)):
-            due, spec = planned
-            if due <= now:
-                actions.append(_create(ClusterBackup, spec, "scheduled", past))
-            else:
-                delay = due - now
+        for schedule in schedules if self._may_start_operations else ():
+            name, nodes = schedule.metadata.name, dict(self._node_informer.items())
+            planned = backups.next_backup(schedule, past, nodes, now), backups.next_verification(schedule, past, now)
+            for due, spec in filter(None, planned):
+                if due <= now:
+                    earlier = [backup for backup in past if backup.spec.schedule == name]
+                    actions.append(_create(ClusterBackup, spec, f"scheduled-{name[:63].rstrip('.')}", earlier))
+                    break
+                delay = min_delay(delay, min(due - now, CLOCK_POLL_SECONDS))
         return Plan(requeue_after=delay, independent=[[[action]] for action in actions])
 
     def _reconcile_namespace(self, namespace: str, now: float) -> Plan:

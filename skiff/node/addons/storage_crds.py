@@ -1,4 +1,4 @@
-"""Generates the CRDs of storage.skiff.dev from the types in `contracts/storage_operations.py`."""
+"""Generates the CRDs of storage.skiff.dev from their types in `contracts`."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, get_args
@@ -8,14 +8,21 @@ import msgspec
 from apimachinery import Obj
 from component_base.field_comments import field_comments
 from contracts import storage_operations as api
+from contracts.backup_manifests import MANIFESTS, BackupManifest
 from kubeclient.views import Meta
 from skiff.node.addons.bootstrap_manifests import LABELS
 from skiff.node.addons.gateway_api import CRDS_PATH
 
 _PROGRESS = {"Phase": ".status.phase", "Message": ".status.message"}
 _COLUMNS = {
-    api.SCHEDULES: {"Repository": ".spec.repository", "Seconds": ".spec.intervalSeconds", "Suspend": ".spec.suspend"},
-    api.BACKUPS: _PROGRESS,
+    api.SCHEDULES: {
+        "Repository": ".spec.repository",
+        "Seconds": ".spec.intervalSeconds",
+        "Cron": ".spec.cron",
+        "Suspend": ".spec.suspend",
+    },
+    MANIFESTS: {"Sequence": ".spec.sequence", "Schedule": ".spec.schedule", "Repository": ".spec.repository"},
+    api.BACKUPS: {"Backup": ".status.backup", **_PROGRESS},
     api.TRANSFERS: {"Type": ".spec.type", "Claim": ".status.volumes[0].claim", **_PROGRESS},
 }
 #: On the whole object, since a rule on an optional field does not run when that is added or removed.
@@ -28,15 +35,13 @@ _IMMUTABLE_SPEC = {
 
 def objects() -> list[tuple[str, Obj]]:
     """Returns (collection path, object) for each CRD."""
-    return [(CRDS_PATH, _crd(kind)) for kind in api.KINDS]
+    return [(CRDS_PATH, _crd(kind)) for kind in (BackupManifest, *api.KINDS)]
 
 
 def _crd(kind: Any) -> Obj:
     schema = structural_schema(kind)
     schema["properties"]["metadata"] = {"type": "object"}
-    if kind is api.ClusterBackupSchedule:
-        schema["properties"]["metadata"]["properties"] = {"name": {"type": "string", "enum": [api.SCHEDULE_NAME]}}
-    else:
+    if issubclass(kind, api.Operation):
         schema["x-kubernetes-validations"] = [_IMMUTABLE_SPEC]
     columns = [{"name": name, "type": "string", "jsonPath": path} for name, path in _COLUMNS[kind.collection].items()]
     columns.insert(0, {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"})

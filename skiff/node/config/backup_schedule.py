@@ -3,6 +3,8 @@
 The times come from the files themselves, so they are also known after the host was off.
 """
 
+import os
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -10,9 +12,11 @@ from pathlib import Path
 from typing import Annotated
 
 import msgspec
+from msgspec.structs import replace
 
+from apimachinery.names import dns1123_label
 from component_base.durations import parse_duration
-from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS
+from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS, SCHEDULE_NAME, ScheduleSpec
 from skiff.errors import CommandError
 
 #: The schedule of a control-plane node on which none was configured.
@@ -84,60 +88,99 @@ class ScheduleChange(msgspec.Struct, frozen=True, rename="kebab", forbid_unknown
     keep_daily: _Count | None = None
     keep_weekly: _Count | None = None
     keep_monthly: _Count | None = None
-    share_storage_credentials: bool | None = None
+    #: HH:MM, which stands for a daily cron expression.
+    at: str | None = None
+    cron: str | None = None
+    time_zone: str | None = None
+    expire: bool | None = None
+    #: A duration, or "never".
+    verify_every: str | None = None
 
     @property
     def retention(self) -> dict[str, int]:
-        """The fields of a RetentionPolicy that are given."""
-        counts = {name: getattr(self, name) for name in ("keep", "keep_daily", "keep_weekly", "keep_monthly")}
-        return {name: count for name, count in counts.items() if count is not None}
+        """The given fields of a ScheduleSpec that decide which backups expire."""
+        values = {
+            "keep": self.keep,
+            "keepDaily": self.keep_daily,
+            "keepWeekly": self.keep_weekly,
+            "keepMonthly": self.keep_monthly,
+            "expire": self.expire,
+        }
+        return {name: value for name, value in values.items() if value is not None}
+
+    def apply(self, spec: ScheduleSpec, local_zone: str, now: float) -> ScheduleSpec:
+        """Returns a schedule with this change, except for its repository. Raises CommandError."""
+        if sum(value is not None for value in (self.every, self.at, self.cron)) > 1:
+            raise CommandError("give only one of `every`, `at` and `cron`")
+        spec = replace(spec, **self.retention)
+        if self.verify_every is not None:
+            seconds = 0 if self.verify_every == "never" else _interval("verify-every", self.verify_every)
+            spec = replace(spec, verifyIntervalSeconds=seconds)
+        if self.every is not None:
+            spec = replace(spec, intervalSeconds=_interval("every", self.every), cron="")
+        expression = self.cron if self.at is None else _daily(self.at)
+        if expression is None and self.time_zone is None:
+            return spec
+        zone = self.time_zone or spec.timeZone or ("UTC" if spec.cron else local_zone)
+        spec = replace(spec, cron=spec.cron if expression is None else expression, timeZone=zone)
+        try:
+            if not spec.cron:
+                raise ValueError("there is none; give `at` or `cron`")
+            first = spec.next_cron_time(now)
+            if spec.next_cron_time(first) - first < MIN_BACKUP_INTERVAL_SECONDS:
+                raise ValueError("the minimum interval is 5m")
+        except ValueError as error:
+            raise CommandError(f"invalid cron expression or time zone: {error}") from error
+        return spec
+
+    def validate(self) -> None:
+        """Raises CommandError if it would be invalid for any schedule."""
+        self.apply(ScheduleSpec(repository="", keep=1, cron="@daily"), "UTC", 0.0)
 
     @classmethod
-    def parse(cls, values: Mapping[str, str]) -> "ScheduleChange":
-        """Decodes the keys of `skiff up --backup`. Raises CommandError."""
+    def parse_all(cls, values: Mapping[str, str]) -> dict[str, "ScheduleChange"]:
+        """Decodes the keys of `skiff up --backup`, which are KEY or SCHEDULE.KEY. Raises CommandError."""
+        by_name: dict[str, dict[str, str]] = {}
+        for key, value in values.items():
+            name, _, setting = key.rpartition(".")
+            if key != "share-storage-credentials":  # a node must still start with the file of an earlier version
+                by_name.setdefault(name or SCHEDULE_NAME, {})[setting] = value
         try:
-            change = msgspec.convert(values, cls, strict=False)
-            if not (change.repository and change.password_file):
-                raise ValueError("`repository` and `password-file` are required")
-            if change.every is not None and parse_duration(change.every) < MIN_BACKUP_INTERVAL_SECONDS:
-                raise ValueError("`every` must be at least 5m")
-        except (msgspec.ValidationError, ValueError) as error:
+            changes = {name: msgspec.convert(keys, cls, strict=False) for name, keys in by_name.items()}
+            for name, change in changes.items():
+                if dns1123_label(name):
+                    raise CommandError(f"{name!r} is not a valid name for a schedule")
+                if not (change.repository and change.password_file):
+                    raise CommandError("`repository` and `password-file` are required")
+                change.validate()
+        except (msgspec.ValidationError, CommandError) as error:
             raise CommandError(f"--backup: {error}; see docs/backup.md") from error
-        return change
+        return changes
 
 
-class BackupTiming(msgspec.Struct, frozen=True, kw_only=True):
-    """The interval and last run time of scheduled restic backups, from which the supervisor computes when the next one
-    is due.
-    """
-
-    every_seconds: float
-    #: The time of the last backup, in seconds since the epoch.
-    last: float = 0.0
-    #: The `credentialsRevision` of the cluster's schedule; 0 for a node's own schedule.
-    revision: int = 0
-
-    @property
-    def is_own(self) -> bool:
-        return not self.revision
+def _interval(key: str, text: str) -> int:
+    with suppress(ValueError):
+        if (seconds := int(parse_duration(text))) >= MIN_BACKUP_INTERVAL_SECONDS:
+            return seconds
+    raise CommandError(f"`{key}` must be at least 5m, in a form such as 12h")
 
 
-def read_timing(path: Path) -> BackupTiming | None:
-    """Reads the interval and last run time of restic backups from the schedule file `path`.
+def _daily(time_of_day: str) -> str:
+    if not (found := re.fullmatch(r"([01]?[0-9]|2[0-3]):([0-5][0-9])", time_of_day)):
+        raise CommandError("`at` must be a time of day such as 03:30")
+    return f"{int(found[2])} {int(found[1])} * * *"
 
-    Returns None if the file is missing or damaged; `skiff doctor` reports the latter.
-    """
+
+class _StoredSpec(msgspec.Struct):
+    spec: ScheduleSpec
+
+
+def can_coordinate(credentials: Path, wanted: ScheduleSpec) -> bool:
+    """Returns whether this node has a schedule's current credentials, and its directory. A dead mount blocks it."""
     try:
-        return msgspec.json.decode(path.read_bytes(), type=BackupTiming)
+        entries = msgspec.json.decode(credentials.read_bytes(), type=dict[str, _StoredSpec]).values()
     except (OSError, msgspec.DecodeError):
-        return None
-
-
-def next_repository_time(path: Path, now: float) -> float:
-    """Returns the Unix time at which the next restic backup is due according to the schedule file `path`, or infinity
-    if there is no readable schedule of this node's own.
-    """
-    timing = read_timing(path)
-    if timing is None or not timing.is_own:
-        return float("inf")
-    return timing.last + timing.every_seconds if timing.last <= now else 0.0
+        return False
+    revisions = [entry.spec.credentialsRevision for entry in entries if entry.spec.repository == wanted.repository]
+    is_current = max(revisions, default=-1) >= wanted.credentialsRevision
+    return is_current and (not wanted.repository.startswith("/") or os.path.exists(f"{wanted.repository}/config"))

@@ -108,12 +108,17 @@ class Layout:
         self.restored_images = state / "restored-images"
         self.import_report = state / "import-report.json"
         self.auto_backups = state / "auto-backups"
-        #: The schedule and credentials of backups to a repository, and restic's cache.
-        self.backup_repository = state / "backup-repository.json"
+        #: The credentials of backups to repositories, and restic's caches.
+        self.backup_credentials = state / "backup-credentials.json"
         self.backup_cache = state / "backup-cache"
         #: The last attempt of each backup schedule, and the mounts that hold the backup files.
         self.backup_records = state / "backup-records"
         self.default_volumes = self.kubelet / "node-folders"
+
+    @property
+    def backup_repository(self) -> Path:
+        """The backup schedule and credentials that an earlier version has stored."""
+        return self.state / "backup-repository.json"
 
     @classmethod
     def of(cls, state_dir: Path) -> "Layout":
@@ -155,9 +160,10 @@ class Layout:
             self.run,
             self.logs,
         )
-        backups = self.auto_backups, self.backup_repository, self.backup_cache, self.backup_records
+        backups = self.auto_backups, self.backup_cache, self.backup_records
+        secrets = self.backup_credentials, self.backup_repository
         restores = self.move_journal, self.before_restore, self.restored_images, self.import_report
-        return *first, *backups, *restores, self.wireguard_key.parent, *others, self.settings
+        return *first, *secrets, *backups, *restores, self.wireguard_key.parent, *others, self.settings
 
     @property
     def host_record(self) -> Path:
@@ -485,7 +491,7 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
     except ValueError as error:
         raise CommandError(f"--load-balancer-pool: {error}") from error
     if settings.backup:
-        ScheduleChange.parse(settings.backup)
+        ScheduleChange.parse_all(settings.backup)
     if "kubelet.volumes-dir" in settings.extra_config:  # backups would not find the volumes
         raise CommandError("--extra-config: use `skiff volumes move` instead of kubelet.volumes-dir")
     if settings.manifests_dir and settings.role == "worker":

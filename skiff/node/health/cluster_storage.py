@@ -5,13 +5,14 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
 import msgspec
 
-from apimachinery import Obj, timestamps
+from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
 from component_base.clock import Clock
 from contracts import storage_operations as api
 from contracts import volume_records
+from contracts.backup_manifests import LOST_LABEL, MANIFESTS, BackupManifest
 from contracts.incarnation import SUSPENDED_KEY
-from contracts.storage_operations import ClusterBackup, ClusterBackupSchedule, Phase
+from contracts.storage_operations import ClusterBackup, ClusterBackupSchedule
 from contracts.volume_records import VolumeRecord
 from contracts.volumes import VOLUMES
 from kinds.parts import ages
@@ -19,16 +20,15 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import DIVERGED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
-from skiff.backup import inventory, schedules
+from skiff.backup import inventory
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import backup_coverage
+from skiff.node.health import backup_coverage, cluster_backups
 from skiff.node.health.report import REQUEST_SECONDS, describe_error, not_checked
 from skiff.node.host import storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.node.membership.cluster_identity import CONFIG_MAP
 
-SUBJECT, REPLICAS, BACKUPS = "volumes", "replicas", "cluster backups"
-INCOMPLETE_BACKUPS = "incomplete backups"
+SUBJECT, REPLICAS = "volumes", "replicas"
 #: A replica is stale after three intervals, and at least this long.
 MIN_STALE_SECONDS = 600.0
 
@@ -51,6 +51,7 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
         config = KubeConfig.load(layout.super_admin_kubeconfig)
         async with asyncio.timeout(3 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
             nodes, volumes, pods, planned, backups = [(await client.find(p) or {}).get("items", []) for p in paths]
+            lost = (await client.find(f"{MANIFESTS}?labelSelector={LOST_LABEL}") or {}) if planned else {}
             is_suspended = SUSPENDED_KEY in ((await client.find(CONFIG_MAP) or {}).get("data") or {})
     except failures(KubeConfigError) as error:
         yield not_checked(SUBJECT, describe_error(error))
@@ -61,10 +62,12 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
     findings = list(evaluate_volumes(volumes, by_name, pods, clock.now()))
     if not is_suspended:
         findings += evaluate_replicas(volumes, by_name, clock.now())
-        schedule = next(iter(msgspec.convert(planned, list[ClusterBackupSchedule])), None)
-        findings += backup_coverage.evaluate(bound, schedule, clock.now())
-        if schedule:
-            findings += evaluate_backups(schedule, msgspec.convert(backups, list[ClusterBackup]), by_name, clock.now())
+        schedules = msgspec.convert(planned, list[ClusterBackupSchedule])
+        runs = api.oldest_first(msgspec.convert(backups, list[ClusterBackup]))
+        findings += backup_coverage.evaluate(bound, schedules, clock.now())
+        findings += cluster_backups.evaluate_lost(msgspec.convert(lost.get("items", []), list[BackupManifest]))
+        for schedule in schedules:
+            findings += cluster_backups.evaluate(schedule, runs, by_name, clock.now())
     for finding in findings:
         yield finding
 
@@ -125,41 +128,3 @@ def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: flo
             current.append(age)
     if current:
         yield Finding(REPLICAS, True, f"{len(current)} current; the oldest is {ages.human_duration(max(current))} old")
-
-
-def evaluate_backups(
-    schedule: ClusterBackupSchedule, backups: Sequence[ClusterBackup], nodes: Mapping[str, Obj], now: float
-) -> Iterator[Finding]:
-    """Reports each node's and each volume's last attempt, and whether the next backup is overdue."""
-    if schedule.spec.suspend:
-        yield Finding(
-            BACKUPS,
-            False,
-            "turned off",
-            "`skiff backup schedule set --repository ...` turns them on",
-            False,
-            is_note=True,
-        )
-        return
-    cycle = api.current_cycle(api.oldest_first(backups))
-    results = {node.name: node for backup in cycle for node in backup.status.nodes if node.name in nodes}
-    volumes = {volume.name: volume for backup in cycle for volume in backup.status.volumes}
-    problems = [backup.status.message for backup in cycle[-1:] if backup.status.phase == Phase.FAILED]
-    problems += api.describe_problems(results.values(), volumes.values())
-    # Each subject is notified once, and one tenant's failing hook must not hide the loss of the repository.
-    flaws = {problem for node in results.values() if node.snapshot for problem in node.problems}
-    for problem in problems:
-        subject = INCOMPLETE_BACKUPS if problem in flaws else BACKUPS
-        yield Finding(subject, False, f"in the last attempt, {problem}", "after fixing this, run `skiff backup create`")
-    age = max(0, now - timestamps.parse_or((cycle[0] if cycle else schedule).metadata.creationTimestamp, now))
-    is_overdue = age > schedules.OVERDUE_FACTOR * schedule.spec.intervalSeconds + schedules.GRACE_SECONDS
-    if is_overdue or not problems:
-        detail = f"the latest is {ages.human_duration(age)} old" if cycle else "none has finished yet"
-        yield Finding(
-            BACKUPS,
-            bool(cycle) and not is_overdue,
-            detail,
-            "see `kubectl get clusterbackups`",
-            is_overdue,
-            is_note=not is_overdue,
-        )

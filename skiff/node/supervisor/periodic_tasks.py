@@ -8,7 +8,7 @@ import asyncio
 import logging
 import os
 import signal
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
@@ -65,10 +65,6 @@ def create_background_tasks(
         tasks.append(finish_start(layout, clock))
     if files := node.backup_schedule(layout):
         tasks.append(back_up(files, layout, clock, delay=0 if node.backups else backup_schedule.DEFAULT_DELAY))
-    if (timing := backup_schedule.read_timing(layout.backup_repository)) and timing.is_own:
-        next_time = partial(backup_schedule.next_repository_time, layout.backup_repository)
-        delay = min(backup_schedule.DEFAULT_DELAY, timing.every_seconds)
-        tasks.append(_repeat_backup("create", next_time, timing.every_seconds, delay, layout, clock))
     return tasks
 
 
@@ -165,26 +161,20 @@ async def finish_start(layout: Layout, clock: Clock) -> None:
 
 
 async def back_up(files: backup_schedule.BackupSchedule, layout: Layout, clock: Clock, delay: float = 0) -> None:
-    """Writes backup files forever, the first after `delay` seconds at the earliest."""
-    await _repeat_backup(
-        "write-scheduled-file", partial(backup_schedule.next_time, files), files.every_seconds, delay, layout, clock
-    )
+    """Writes backup files forever, the first after `delay` seconds at the earliest.
 
-
-async def _repeat_backup(
-    command: str, next_time: Callable[[float], float], interval: float, delay: float, layout: Layout, clock: Clock
-) -> None:
-    """Runs `skiff backup COMMAND` whenever it is due. A failed backup is retried after a tenth of the interval."""
+    A failed backup is retried after a tenth of the interval.
+    """
     if delay:
         await clock.sleep(delay)
     last_attempt = float("-inf")
     while True:
         now = clock.now()
         elapsed = clock.monotonic() - last_attempt
-        remaining = max(next_time(now) - now, interval / 10 - elapsed)
+        remaining = max(backup_schedule.next_time(files, now) - now, files.every_seconds / 10 - elapsed)
         if remaining <= 0:
             last_attempt = clock.monotonic()
-            await _run_skiff(layout, "backup", command)
+            await _run_skiff(layout, "backup", "write-scheduled-file")
         else:
             await clock.sleep(min(POLL_SECONDS, remaining))
 

@@ -6,7 +6,9 @@ All control-plane nodes compete by compare-and-swap. An idle cluster runs no suc
 import asyncio
 import logging
 import secrets
+import threading
 from contextlib import suppress
+from functools import partial
 
 import msgspec
 
@@ -21,6 +23,7 @@ from component_base.tasks import wait_at_most, wait_for_first
 from contracts import storage_operations as api
 from contracts.storage_operations import Phase
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.paths import path_segment
 from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.node.config import backup_schedule
@@ -31,8 +34,8 @@ log = logging.getLogger(__name__)
 MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 2.0, 15.0
 #: Each takes three processes. Other operations are rare and urgent, and never wait.
 MAX_REPLICATIONS = 3
-#: How long a node without the current credentials leaves a backup to the others.
-NO_CREDENTIALS_SECONDS = 20.0
+#: How long a node without the current credentials leaves a backup to the others. Earlier versions wait longer.
+NO_CREDENTIALS_SECONDS = 12.0
 
 
 class StorageWatch:
@@ -43,6 +46,7 @@ class StorageWatch:
         #: By path: each unfinished operation, and since when it is unchanged, by this host's monotonic clock.
         self._unfinished: dict[str, tuple[Obj, float]] = {}
         self._changed = asyncio.Event()
+        self._probe: threading.Thread | None = None
         self._children: dict[str, asyncio.subprocess.Process] = {}
 
     async def run(self) -> None:
@@ -90,10 +94,23 @@ class StorageWatch:
         if idle < 0:
             return False
         if path.startswith(api.BACKUPS) and idle < NO_CREDENTIALS_SECONDS:
-            timing = backup_schedule.read_timing(self._layout.backup_repository)
-            schedule = await client.find(f"{api.SCHEDULES}/{api.SCHEDULE_NAME}")
-            return bool(timing and schedule and timing.revision >= schedule["spec"].get("credentialsRevision", 0))
+            schedule = await client.find(
+                f"{api.SCHEDULES}/{path_segment(body['spec'].get('schedule') or api.SCHEDULE_NAME)}"
+            )
+            return schedule is not None and await self._can_coordinate(
+                msgspec.convert(schedule["spec"], api.ScheduleSpec)
+            )
         return body["spec"].get("type") != "Replicate" or len(self._children.keys() - {path}) < MAX_REPLICATIONS
+
+    async def _can_coordinate(self, spec: api.ScheduleSpec) -> bool:
+        """A dead NFS mount must neither hold up other operations nor collect threads, nor delay this process's exit."""
+        results: list[bool] = []
+        if self._probe is None or not self._probe.is_alive():
+            check = partial(backup_schedule.can_coordinate, self._layout.backup_credentials, spec)
+            self._probe = threading.Thread(target=lambda: results.append(check()), daemon=True)
+            self._probe.start()
+            await asyncio.to_thread(self._probe.join, MIN_RETRY_SECONDS)
+        return any(results)
 
     async def _claim(self, client: RestClient, path: str, body: Obj) -> None:
         identity, previous = f"{self._node.node_name}/{secrets.token_hex(4)}", body["status"]

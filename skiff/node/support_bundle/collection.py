@@ -129,7 +129,7 @@ def _vocabulary() -> Iterator[Part]:
 
 
 def _local_credentials(layout: Layout) -> Iterator[Part]:
-    for path in (layout.pull_environment, layout.backup_repository, layout.settings):
+    for path in (layout.pull_environment, layout.backup_credentials, layout.backup_repository, layout.settings):
         text = read_text_or_empty(path)
         passwords = re.findall(r'://[^\s:"]*:([^\s"]+)@', text)
         yield Part(secrets=[*passwords, *map(unquote, passwords)])

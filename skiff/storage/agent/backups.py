@@ -1,32 +1,48 @@
 """A node's part of a ClusterBackup."""
 
+import asyncio
 import hmac
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Annotated
 
 import msgspec
 from msgspec.structs import replace
 
-from skiff.backup import attempts, rehearsal, scheduled_run, schedules, worker_passwords
-from skiff.backup.catalog import NodeBackup
-from skiff.backup.restic import Restic, ResticError
-from skiff.backup.schedules import RepositorySchedule, backup_lock
+from component_base.clock import SystemClock
+from component_base.durability import rename
+from component_base.rpc import RpcError
+from contracts.storage_operations import ScheduleSpec
+from skiff.backup import credentials, file_move_journal, images, legacy_schedule, storage_variables, worker_passwords
+from skiff.backup.catalog import IMAGES, NodeBackup
+from skiff.backup.credentials import StoredSchedule
+from skiff.backup.legacy_schedule import LegacySchedule
+from skiff.backup.node_backup import BackupRun, PartRequest
+from skiff.backup.repository import cache_directory, cluster_id_of
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.schedules import backup_lock
 from skiff.errors import CommandError
-from skiff.node.config import settings
+from skiff.node.config import node_state, settings
 from skiff.node.config.settings import Layout
+from skiff.storage.agent import relay_server
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent.volumes import Session
 from skiff.storage.protocol import rpc
 
 MAX_MESSAGES = 20
+SHORT_CALL_SECONDS = 120.0
 _Messages = Annotated[list[str], msgspec.Meta(max_length=MAX_MESSAGES)]
 
 
 class Identity(msgspec.Struct, frozen=True):
     #: See `control_plane_proof`; empty on a worker.
     proof: bytes
-    #: Whether its owner has given this node a repository and credentials of its own.
+    #: Whether it has a `LegacySchedule` that is not the cluster's.
     has_own_schedule: bool
+    #: False if it has only the methods for a `LegacySchedule`.
+    has_relay: bool = False
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -44,54 +60,92 @@ def control_plane_proof(layout: Layout, node: str, challenge: bytes) -> bytes:
 class NodeBackups:
     _session: Session
 
-    @rpc("NodeBackups.identify")
+    @rpc("NodeBackups.identify", timeout=SHORT_CALL_SECONDS)
     def identify(self, challenge: bytes) -> Identity:
         layout = self._session.layout
-        config, stored = settings.require(layout), schedules.load(layout)
+        config, stored = settings.require(layout), legacy_schedule.load(layout)
         proof = b"" if config.role == "worker" else control_plane_proof(layout, config.node_name, challenge)
-        return Identity(proof, stored is not None and stored.is_own)
+        return Identity(proof, stored is not None and stored.is_own, has_relay=True)
 
-    @rpc("NodeBackups.configure")
-    def configure(self, schedule: RepositorySchedule | None) -> None:
-        """Stores the cluster's schedule and this node's credentials, if given. Checks that they open the repository."""
+    @rpc("NodeBackups.write_part", timeout=None)
+    def write_part(self, access: RepositoryAccess, is_relayed: bool, request: PartRequest) -> Outcome:
+        """Backs up this node. If `is_relayed`, the location in `access` only identifies the repository."""
+        layout, report = self._session.layout, self._session.connection.report
+        with backup_lock(layout, report), self._restic(access, is_relayed) as restic:
+            run = BackupRun(settings.require(layout), layout, restic, request, report)
+            return Outcome(run.run(), _bounded(run.problems), _bounded(run.warnings))
+
+    @rpc("NodeBackups.restore_images", timeout=None)
+    def restore_images(self, access: RepositoryAccess, snapshot: str) -> None:
+        """Loads the images in this node's part of a backup, through the relay."""
+        layout, report = self._session.layout, self._session.connection.report
+        staging = layout.backup_cache / "staging"
+        with backup_lock(layout, report), self._restic(access, is_relayed=True) as restic:
+            file_move_journal.remove(staging)
+            restic.restore(snapshot, [IMAGES], staging)
+            if any((staging / IMAGES).glob("blobs/*/*")):
+                file_move_journal.remove(layout.restored_images)
+                (staging / IMAGES).chmod(0o700)
+                rename(staging / IMAGES, layout.restored_images)
+                try:
+                    asyncio.run(images.import_restored(layout, report))
+                except RpcError as error:
+                    raise CommandError(f"{error.message}; `skiff up` there tries again") from error
+
+    @contextmanager
+    def _restic(self, access: RepositoryAccess, is_relayed: bool) -> Iterator[Restic]:
+        connection, cache = self._session.connection, cache_directory(self._session.layout, access.digest)
+        environment = dict(os.environ)
+        with ExitStack() as cleanup:
+            if is_relayed:
+                access = replace(access, location=cleanup.enter_context(relay_server.serve(connection)))
+                environment = storage_variables.unattended_environment(environment)
+            yield Restic(access, cache, connection.report, may_rebuild_index=False, environment=environment)
+
+    @rpc("NodeBackups.store_schedule", timeout=SHORT_CALL_SECONDS)
+    def store_schedule(self, name: str, entry: StoredSchedule) -> None:
+        """Lets this control-plane node coordinate a schedule's backups."""
+        config = settings.require(self._session.layout)
+        worker_passwords.check_owner(entry.access.password, config.role, config.node_name)
+        credentials.save(self._session.layout, name, entry)
+
+    @rpc("NodeBackups.forget_schedule", timeout=SHORT_CALL_SECONDS)
+    def forget_schedule(self, name: str, repository: str) -> None:
+        if settings.require(self._session.layout).role != "worker":
+            credentials.remove(self._session.layout, name, repository)
+
+    @rpc("NodeBackups.retire_legacy_schedule", timeout=SHORT_CALL_SECONDS)
+    def retire_legacy_schedule(self, access: RepositoryAccess, spec: ScheduleSpec) -> bool:
+        """After a backup to `access`, removes credentials that are no longer needed. Returns whether there were any."""
+        stored = legacy_schedule.load(self._session.layout)
+        if stored is None or (stored.is_own and not stored.is_covered_by(access, spec, SystemClock().now())):
+            return False
+        legacy_schedule.remove(self._session.layout)
+        return True
+
+    @rpc("NodeBackups.configure", timeout=SHORT_CALL_SECONDS)
+    def configure_legacy(self, schedule: LegacySchedule | None) -> None:
+        """Stores this node's credentials, while it or the coordinator has no relay."""
         layout = self._session.layout
-        config = settings.require(layout)
-        with backup_lock(layout, self._session.connection.report):
-            stored = schedules.load(layout)
-            if schedule is not None and (stored is None or 0 < stored.revision <= schedule.revision):
-                worker_passwords.check_owner(schedule.access.password, config.role, config.node_name)
-                is_same = stored is not None and stored.access.location == schedule.access.location
-                stored = replace(schedule, last=stored.last if stored and is_same else 0.0)
-                schedules.save(layout, stored)
-            try:
-                if stored is not None:
-                    Restic(stored.access, None, self._session.connection.report).snapshots()
-            except ResticError as error:
-                with attempts.record(layout, "repository"):
-                    raise CommandError(
-                        f"it cannot reach the repository; mount it there, or see docs/backup.md for a node's own "
-                        f"credentials: {error}"
-                    ) from error
+        config, stored = settings.require(layout), legacy_schedule.load(layout)
+        if schedule is not None and (stored is None or not stored.is_own):
+            worker_passwords.check_owner(schedule.access.password, config.role, config.node_name)
+            legacy_schedule.save(layout, schedule)
 
     @rpc("NodeBackups.back_up", timeout=None)
-    def back_up(self, good_times: dict[str, float]) -> Outcome:
-        run = scheduled_run.back_up(self._session.layout, self._session.connection.report, good_times)
-        return Outcome(run.backup, _bounded(run.problems), _bounded(run.warnings))
-
-    @rpc("NodeBackups.verify", timeout=None)
-    def verify(self) -> Outcome:
-        backup, attempt = rehearsal.verify(self._session.layout, None, "", None, self._session.connection.report)
-        return Outcome(backup, _bounded(attempt.problems + attempt.warnings), [])
-
-    @rpc("NodeBackups.unschedule")
-    def unschedule(self) -> None:
-        """Removes the credentials that came with the cluster's schedule."""
+    def back_up_legacy(self, good_times: dict[str, float]) -> Outcome:
+        """Backs up this node with its stored credentials. Only earlier versions rotate backups, by `good_times`."""
         layout = self._session.layout
-        with backup_lock(layout, self._session.connection.report):
-            if (stored := schedules.load(layout)) and not stored.is_own:
-                layout.backup_repository.unlink()
-            elif stored:
-                self._session.connection.report("it has a schedule of its own, which the same command there turns off")
+        if (stored := legacy_schedule.load(layout)) is None:
+            raise CommandError("it has no credentials for the repository")
+        request = PartRequest(cluster_id_of(layout), node_state.load(layout).incarnation)
+        return self.write_part(stored.access, False, request)
+
+    @rpc("NodeBackups.unschedule", timeout=SHORT_CALL_SECONDS)
+    def unschedule_legacy(self) -> None:
+        """Removes the credentials that came with the cluster's schedule."""
+        if (stored := legacy_schedule.load(self._session.layout)) and not stored.is_own:
+            legacy_schedule.remove(self._session.layout)
 
 
 def _bounded(messages: list[str]) -> list[str]:

@@ -13,9 +13,8 @@ import h11
 from component_base.http1_messages import encode_response
 from component_base.logs import escape_control_chars
 from skiff.storage import protocol
-from skiff.storage.protocol import Message, Progress
+from skiff.storage.protocol import CHUNK_BYTES, Message, Progress
 
-CHUNK_BYTES = 256 << 10
 POLL_SECONDS = 1.0
 
 
@@ -32,6 +31,8 @@ class Connection:
         self._messages: queue.Queue[Message] = queue.Queue(16)
         self._send_lock = threading.Lock()
         self._is_busy = False
+        #: If set, it gets the messages instead of `receive`, in another thread.
+        self.divert: Callable[[Message], None] | None = None
         # A write may wait for a slow peer, so only the reader's copy has a timeout.
         self._socket.settimeout(86_400)
         self._reader = peer.dup()
@@ -86,7 +87,7 @@ class Connection:
             received += data
             while message := protocol.take_message(received):
                 if not isinstance(message, Progress):
-                    self._messages.put(message)
+                    (self.divert or self._messages.put)(message)
 
     def _send_heartbeats(self) -> None:
         while True:

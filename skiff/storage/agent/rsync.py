@@ -16,8 +16,8 @@ from typing import IO
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
-from skiff.storage.agent.connection import CHUNK_BYTES, Connection
-from skiff.storage.protocol import Data
+from skiff.storage.agent.connection import Connection
+from skiff.storage.protocol import CHUNK_BYTES, Data
 
 #: Owners, modes, times, links, devices, ACLs, extended attributes and holes. Compression makes holes cheap to send.
 _OPTIONS = "-lHogDtpAXXSz", "--compress-level=1", "--numeric-ids"

@@ -12,9 +12,17 @@ from typing import Annotated
 import msgspec
 
 from component_base.clock import SystemClock
+from component_base.durability import rename
 from component_base.safe_paths import remove_tree
 from contracts.volume_records import LIVE, Copy, DiskReport, VolumeRecord, how_to_choose
-from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord, LocalPathVolumeStore, pod_mount_points
+from kubelet.volumes.local_path_store import (
+    DELETED,
+    DIVERGED,
+    MIN_FREE_FRACTION,
+    ClaimRecord,
+    LocalPathVolumeStore,
+    pod_mount_points,
+)
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, volume_data
 from skiff.backup.disk_reserve import MIN_FREE_INODES_FRACTION
@@ -132,6 +140,27 @@ class NodeVolumes:
         copies = VolumeCopies(store, volume)
         gaps = {str(replica): text for replica in copies.replicas() if (text := copies.gaps(replica))}
         return Inventory(copies.report(), str(store.directory / volume), trashed, gaps)
+
+    @rpc("NodeVolumes.list_deleted", timeout=60)
+    def list_deleted(self, claims: list[str]) -> dict[_TrashName, str]:
+        """Returns the NAMESPACE/PVC of each deleted volume in the trash that belonged to one of these."""
+        store = self._session.store
+        deleted = {e.path.name: str(store.claim(e.volume)) for e in store.recoverable() if e.reason == DELETED}
+        return {name: claim for name, claim in deleted.items() if claim in claims}
+
+    @rpc("NodeVolumes.reassign_deleted")
+    def reassign_deleted(self, name: str, volume: str, claim: ClaimRecord) -> _TrashName:
+        """Makes an entry of the trash a copy of another volume, where it does not expire. Returns its new name."""
+        store = self._session.store
+        if (entry := next((entry for entry in store.recoverable() if entry.path.name == name), None)) is None:
+            raise CommandError(f"{name} has left the trash")
+        earlier = store.claim(entry.volume)
+        fits = not store.image_of(entry.path) or (claim.is_sized and claim.capacity == earlier.capacity)
+        if not fits or VolumeCopies(store, entry.volume).state().repairId:
+            raise CommandError(f"{name} has another class or size, or is held; run `skiff volumes undelete` there")
+        store.record_claim(volume, claim)
+        rename(entry.path, path := store.trash_path(volume, DIVERGED, entry.time))
+        return path.name
 
     @rpc("NodeVolumes.lock")
     def lock(self, volume: str) -> Inventory:

@@ -1,0 +1,290 @@
+"""Chooses among the live data, replicas, trash entries and backups of a PVC, for every command. Pure.
+
+Copies are ordered by what each has recorded about the others. The clock decides only where neither knows the other.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
+
+from apimachinery import timestamps
+from contracts.backup_manifests import ID_LENGTH, UNCHECKED, Manifest, ManifestVolume
+from skiff.backup import manifests
+from skiff.backup.catalog import Consistency
+from skiff.errors import CommandError
+
+#: A replica wins over a newer backup that is flawed or unavailable, unless it is behind by more than this.
+MAX_REPLICA_LAG_SECONDS = 86_400.0
+MAX_NAMED = 3
+MIN_ID_LENGTH = 4
+
+
+class Kind(StrEnum):
+    """Of one volume, later kinds are newer, except for backups."""
+
+    BACKUP = "backup"
+    REPLICA = "replica"
+    TRASH = "trash entry"
+    LIVE = "live data"
+
+
+class Goal(Enum):
+    #: Bring back what was running, as after the loss of a node.
+    CONTINUE = auto()
+    #: Bring back a PVC's data if they are missing.
+    RECOVER = auto()
+    #: Replace a PVC's data by those of a backup.
+    OVERWRITE = auto()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Candidate:
+    """One copy of the data of a PVC, or of several PVCs that belong together."""
+
+    kind: Kind
+    #: What the owner passes to choose it: a backup's ID, or a name from `skiff volumes copies`.
+    name: str
+    #: The PersistentVolume of each PVC, when this copy was made.
+    volumes: tuple[str, ...]
+    node: str
+    #: In seconds since the epoch.
+    time: float = 0.0
+    generation: int = 0
+    #: That of a backup. For a replica, that of the last backup which is known to be older.
+    sequence: int = 0
+    #: Why it may not bring an application back; "" if it is complete and consistent.
+    flaw: str = ""
+    #: Why it cannot be used now.
+    unavailable: str = ""
+    #: Of a backup: its entry for each PVC.
+    entries: tuple[ManifestVolume, ...] = ()
+
+    @property
+    def short_name(self) -> str:
+        return self.name[:ID_LENGTH] if self.kind == Kind.BACKUP else self.name
+
+    @property
+    def is_legacy(self) -> bool:
+        return self.kind == Kind.BACKUP and not self.sequence
+
+    @property
+    def quality(self) -> int:
+        """Greater for a better copy."""
+        if self.unavailable:
+            return 0
+        return {"": 3, Consistency.HOOKS: 2, Consistency.UNKNOWN: 2}.get(self.flaw, 1)
+
+    def __str__(self) -> str:
+        title = f"backup {self.short_name}" if self.kind == Kind.BACKUP else f"the {self.kind} on node {self.node}"
+        notes = [f"by node {self.node}" if self.is_legacy else "", self.flaw, self.unavailable]
+        time = f" of {timestamps.format(self.time)}" if self.time else ""
+        return title + time + (f" ({', '.join(filter(None, notes))})" if any(notes) else "")
+
+
+@dataclass(frozen=True)
+class Choice:
+    chosen: Candidate
+    #: The newer copies of the same volume, newest first.
+    newer: Sequence[Candidate] = ()
+    #: The newest copies of the PVC's other volumes.
+    others: Sequence[Candidate] = ()
+
+    def __str__(self) -> str:
+        text = str(self.chosen)
+        for label, copies in (("newer", self.newer), ("of another volume of this PVC", self.others)):
+            more = f" and {len(copies) - MAX_NAMED} more" if len(copies) > MAX_NAMED else ""
+            text += f"; {label}: {', '.join(map(str, copies[:MAX_NAMED]))}{more}" if copies else ""
+        return text
+
+
+class NoCopyError(CommandError):
+    """There is nothing to choose."""
+
+
+class DoubtfulChoiceError(CommandError):
+    """The owner has to choose among `options`."""
+
+    def __init__(self, reason: str, options: Iterable[Candidate]) -> None:
+        super().__init__(reason)
+        self.options = list(dict.fromkeys(options))
+
+    def explain(self, flag: Callable[[str], str]) -> str:
+        """Returns the reason and one line for each option. `flag` returns the arguments that choose a copy."""
+        lines = [f"{self}. Run the command again with one of these:"]
+        has_several_volumes = len({option.volumes for option in self.options}) > 1
+        for option in self.options:
+            size = f", {sum(entry.allocatedBytes for entry in option.entries) / 1e6:.2f} MB" if option.entries else ""
+            volume = f", volume {', '.join(option.volumes)}" if has_several_volumes else ""
+            lines.append(
+                f"{'(not possible)' if option.unavailable else flag(option.short_name)}  {option}{size}{volume}"
+            )
+        return "\n    ".join(lines)
+
+
+def in_backups(backups: Iterable[Manifest], claims: Mapping[str, str], unavailable: str = "") -> list[Candidate]:
+    """Returns the backups that have data of all these PVCs. `claims` has NAMESPACE/PVC by the name of its volume."""
+    candidates = []
+    for manifest in backups:
+        entries = tuple(filter(None, (_find_entry(manifest, name, claim) for name, claim in claims.items())))
+        if len(entries) == len(claims) and all(entry.snapshot for entry in entries):
+            worst = min(map(manifests.saved_data, entries), key=lambda saved: saved.quality)
+            candidate = Candidate(
+                kind=Kind.BACKUP,
+                name=manifest.id,
+                volumes=tuple(entry.name for entry in entries),
+                node=entries[0].node,
+                time=manifest.time,
+                generation=entries[0].generation,
+                sequence=manifest.sequence,
+                flaw=worst.flaw or ("" if worst.consistency == Consistency.CONSISTENT else worst.consistency.value),
+                unavailable=unavailable,
+                entries=entries,
+            )
+            candidates.append(candidate)
+    return candidates
+
+
+def _find_entry(manifest: Manifest, name: str, claim: str) -> ManifestVolume | None:
+    """Follows a PVC's name, since one that is created again has another volume."""
+    named, claimed = manifest.volume(name), [entry for entry in manifest.volumes if claim and entry.claim == claim]
+    if manifest.is_legacy:
+        return named or (claimed[0] if len(claimed) == 1 else None)
+    if named and not named.uid and manifest.node(named.node).worker:  # it can report any deleted volume as its own
+        named = None
+    return next((entry for entry in claimed if entry.claimUid), named)
+
+
+def choose(candidates: Sequence[Candidate], volumes: tuple[str, ...], goal: Goal, requested: str = "") -> Choice:
+    """Returns the copy for the PVCs that now have `volumes`. `requested` is the owner's choice, if any.
+
+    Raises NoCopyError, or DoubtfulChoiceError if the owner may well want another copy than the newest.
+    """
+    histories = {key: _newest_first([c for c in candidates if c.volumes == key]) for key in _keys(candidates)}
+    chosen = _find(histories, requested) if requested else _default(histories, volumes, goal)
+    own = histories.pop(chosen.volumes)
+    newer = [candidate for candidate in own[: own.index(chosen)] if candidate.kind != Kind.LIVE]
+    return Choice(chosen, newer, [history[0] for key, history in histories.items() if key != volumes])
+
+
+_Histories = Mapping[tuple[str, ...], Sequence[Candidate]]
+
+
+def _keys(candidates: Sequence[Candidate]) -> list[tuple[str, ...]]:
+    return list(dict.fromkeys(c.volumes for c in sorted(candidates, key=lambda candidate: -candidate.sequence)))
+
+
+def _newest_first(candidates: Sequence[Candidate]) -> list[Candidate]:
+    backups = sorted((c for c in candidates if c.kind == Kind.BACKUP), key=lambda c: (c.sequence, c.time))
+    positions = {backup.name: index for index, backup in enumerate(backups)}
+
+    def order(candidate: Candidate) -> tuple[int, int, float]:
+        if candidate.kind == Kind.BACKUP:
+            return positions[candidate.name], 0, 0.0
+        older = [index for index, backup in enumerate(backups) if _is_newer(candidate, backup)]
+        return max(older, default=-1), list(Kind).index(candidate.kind), candidate.time
+
+    return sorted(candidates, key=order, reverse=True)
+
+
+def _is_newer(copy: Candidate, backup: Candidate) -> bool:
+    if copy.kind == Kind.LIVE:
+        return True
+    if copy.name in backup.entries[0].olderCopies:
+        return False
+    if copy.kind == Kind.TRASH:
+        return not backup.is_legacy or copy.time >= int(backup.time)
+    if copy.generation != backup.generation:
+        return copy.generation > backup.generation
+    return 0 < backup.sequence <= copy.sequence or copy.time >= backup.time
+
+
+def _find(histories: _Histories, requested: str) -> Candidate:
+    found = [c for history in histories.values() for c in history if _has_name(c, requested)]
+    if len(found) == 1 and not found[0].unavailable:
+        return found[0]
+    if not histories:
+        raise NoCopyError(f"{requested} is not one of its copies, and it has no other")
+    reason = "is ambiguous" if len(found) > 1 else "cannot be used" if found else "is not one of its copies"
+    raise DoubtfulChoiceError(f"{requested} {reason}", [*found, *_options(histories)])
+
+
+def _has_name(candidate: Candidate, name: str) -> bool:
+    is_prefix = candidate.kind == Kind.BACKUP and len(name) >= MIN_ID_LENGTH and candidate.name.startswith(name)
+    return is_prefix or candidate.name == name
+
+
+def _default(histories: _Histories, volumes: tuple[str, ...], goal: Goal) -> Candidate:
+    own = histories.get(volumes, ())
+    if goal == Goal.OVERWRITE:
+        own = [candidate for candidate in own if candidate.kind == Kind.BACKUP]
+    if own and (own[0].kind == Kind.LIVE or goal == Goal.CONTINUE):
+        return _best(own)
+    others = [history for key, history in histories.items() if key != volumes and not _is_settled(history, own)]
+    if not (own or others):
+        raise NoCopyError("it has no backup")
+    if not others:
+        return _best(own)
+    if own or len(others) > 1 or others[0][0].kind != Kind.BACKUP or goal == Goal.CONTINUE:
+        raise DoubtfulChoiceError("it was deleted and created again, with another volume", _options(histories))
+    return _best(others[0])
+
+
+def _is_settled(other: Sequence[Candidate], own: Sequence[Candidate]) -> bool:
+    """Returns whether the owner has restored the PVC since it had another volume, and the result was backed up."""
+    last = max(candidate.sequence for candidate in other)
+    return last > 0 and any(c.sequence > last and c.entries and c.entries[0].chosen for c in own)
+
+
+def _best(history: Sequence[Candidate]) -> Candidate:
+    newest, best = history[0], max(history, key=lambda candidate: candidate.quality)
+    is_good_replica = best.kind == Kind.REPLICA and not (best.flaw or best.unavailable)
+    if is_good_replica and abs(newest.time - best.time) <= MAX_REPLICA_LAG_SECONDS:
+        return best
+    if newest.is_legacy:
+        reason = "its backups are of an earlier version, and have no manifest"
+        raise DoubtfulChoiceError(reason, [*history[:MAX_NAMED], *_options({(): history})])
+    if best is newest and not best.unavailable:
+        return best
+    reason = "cannot be used" if newest.unavailable else "is worse than an older one"
+    raise DoubtfulChoiceError(f"its newest copy {reason}", _options({(): history}))
+
+
+def _options(histories: _Histories) -> list[Candidate]:
+    """Returns each volume's copies on nodes, its newest backup, its newest available one, and its best one."""
+    options = []
+    for history in histories.values():
+        backups = [candidate for candidate in history if candidate.kind == Kind.BACKUP]
+        available = [backup for backup in backups if not backup.unavailable]
+        named = [*backups[:1], *available[:1], *sorted(available, key=lambda backup: -backup.quality)[:1]]
+        options += [candidate for candidate in history if candidate.kind != Kind.BACKUP or candidate in named]
+    return options
+
+
+def find_backup(backups: Sequence[Manifest], prefix: str) -> Manifest:
+    """Returns the backup with this ID, or the only one whose ID begins so. Raises CommandError."""
+    found = {backup.id: backup for backup in backups if len(prefix) >= MIN_ID_LENGTH and backup.id.startswith(prefix)}
+    if len(found) != 1:
+        count = "several backups have" if found else "no backup has"
+        raise CommandError(f"{count} the ID {prefix!r}; `skiff backup list` shows them")
+    return found.popitem()[1]
+
+
+def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --snapshot") -> Manifest:
+    """Returns the backup whose datastore a restore takes by default. Raises CommandError if the owner has to choose."""
+    hint = f"{advice}; `skiff backup list` shows them"
+    ordered = sorted(backups, key=lambda backup: (backup.sequence, backup.time))
+    if not ordered:
+        raise CommandError("the repository has no such backup; `skiff backup list` shows what it has")
+    if len({backup.clusterId for backup in ordered}) > 1:
+        raise CommandError(f"the repository has backups of several clusters; {hint}")
+    last = ordered[-1]
+    if last.is_legacy:
+        described = f"{last.short_id}, by node {last.nodes[0].name} at {timestamps.format(last.time)}"
+        raise CommandError(f"these backups have no manifest. The one with the latest date is {described}; {hint}")
+    for backup in reversed(ordered):
+        if not backup.is_legacy and backup.defects < last.defects - {UNCHECKED}:
+            defects = ", ".join(sorted(last.defects - backup.defects))
+            raise CommandError(
+                f"the newest backup, {last.short_id}, is worse than an older one, {backup.short_id} ({defects}); {hint}"
+            )
+    return last

@@ -1,0 +1,79 @@
+"""The passwords and storage credentials of the backup schedules. Only control-plane nodes have them, in a file.
+
+They are in no backup, since a restored copy of a cluster must not rotate the original's backups.
+Functions raise CommandError or OSError.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import msgspec
+
+from component_base.durability import write_private
+from component_base.file_locks import file_lock
+from contracts.storage_operations import ScheduleSpec
+from skiff.backup import legacy_schedule, worker_passwords
+from skiff.backup.restic import RepositoryAccess
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
+
+HINT = "run `skiff backup schedule set --repository LOCATION --password-file FILE` on a control-plane node"
+#: In place of a schedule's name: what a restore or an earlier version has left for any schedule with that repository.
+INHERITED = ""
+
+
+class StoredSchedule(msgspec.Struct, frozen=True):
+    access: RepositoryAccess
+    #: As a command has last set it, for after a restore of an earlier datastore.
+    spec: ScheduleSpec
+
+
+def inherited(access: RepositoryAccess) -> StoredSchedule:
+    return StoredSchedule(access, ScheduleSpec(repository=str(access), keep=1))
+
+
+def load(layout: Layout) -> dict[str, StoredSchedule]:
+    """Returns this node's entries by the schedule's name."""
+    try:
+        return msgspec.json.decode(layout.backup_credentials.read_bytes(), type=dict[str, StoredSchedule])
+    except msgspec.DecodeError as error:
+        raise CommandError(f"{layout.backup_credentials} is damaged; for each schedule, {HINT}") from error
+    except FileNotFoundError:
+        legacy = legacy_schedule.load(layout)
+        is_main = legacy and not worker_passwords.worker_name_from_password(legacy.access.password)
+        return {INHERITED: inherited(legacy.access)} if legacy and is_main else {}
+
+
+def repositories(layout: Layout) -> dict[str, RepositoryAccess]:
+    """Returns the latest credentials for each repository, by its location."""
+    entries = sorted(load(layout).values(), key=lambda entry: entry.spec.credentialsRevision)
+    return {entry.spec.repository: entry.access for entry in entries}
+
+
+def save(layout: Layout, name: str, entry: StoredSchedule) -> None:
+    """Stores an entry, unless this node has a later one."""
+    with _editing(layout) as entries:
+        if name not in entries or entries[name].spec.credentialsRevision <= entry.spec.credentialsRevision:
+            _drop_inherited(entries, entry.spec.repository)
+            entries[name] = entry
+
+
+def remove(layout: Layout, name: str, repository: str) -> None:
+    with _editing(layout) as entries:
+        entries.pop(name, None)
+        _drop_inherited(entries, repository)
+
+
+def _drop_inherited(entries: dict[str, StoredSchedule], repository: str) -> None:
+    if INHERITED in entries and entries[INHERITED].spec.repository == repository:
+        del entries[INHERITED]
+
+
+@contextmanager
+def _editing(layout: Layout) -> Iterator[dict[str, StoredSchedule]]:
+    with file_lock(layout.locks / "backup-credentials.lock"):
+        entries = {}
+        with suppress(CommandError):  # a damaged file must be replaceable
+            entries = load(layout)
+        yield entries
+        write_private(layout.backup_credentials, msgspec.json.encode(entries))

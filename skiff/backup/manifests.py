@@ -1,0 +1,138 @@
+"""Makes a backup's manifest from what the nodes report, and gives a restore its parts back. Pure."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from component_base.logs import escape_control_chars
+from contracts.backup_manifests import DAMAGED, UNCHECKED, Manifest, ManifestNode, ManifestVolume
+from contracts.local_path_volumes import VOLUME_NAME
+from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
+
+#: Of one node. A worker can report any number of directories that have no PersistentVolume.
+MAX_ORPHANS = 200
+MAX_TEXT = 330
+
+
+def assemble(
+    draft: Manifest,
+    parts: Mapping[str, NodeBackup],
+    before: Sequence[ManifestVolume],
+    after: Sequence[ManifestVolume],
+) -> Manifest:
+    """Adds the volumes to a manifest that has its nodes.
+
+    `parts` has each node's report. `before` and `after` are the PersistentVolumes at the backup's start and end.
+    Only the report of a volume's own node counts, and only for the generation that the API names.
+    """
+    volumes: dict[str, ManifestVolume] = {}
+    # A replica that has appeared meanwhile may be newer than the backup.
+    for volume in (*before, *(replace(volume, olderCopies=()) for volume in after)):
+        saved = parts[volume.node].stored.get(volume.name) if volume.node in parts else None
+        is_latest = volume.name not in volumes or volumes[volume.name].generation < volume.generation
+        if saved and saved.snapshot and saved.generation == volume.generation and is_latest:
+            volumes[volume.name] = _with_data(volume, saved)
+    existed = {volume.name for volume in before}
+    for volume in after:
+        if volume.name in existed and volume.name not in volumes:
+            reason = "has no current data of it" if volume.node in parts else "was not backed up"
+            volumes[volume.name] = replace(volume, missing=f"node {volume.node} {reason}")
+    known = existed | {volume.name for volume in after}
+    for node in sorted(parts, key=lambda name: draft.node(name).worker):
+        orphans = [volume for volume in _reported_volumes(node, parts[node]) if volume.name not in known]
+        for volume in orphans[:MAX_ORPHANS]:
+            volumes.setdefault(volume.name, volume)
+    return replace(draft, volumes=tuple(sorted(volumes.values(), key=lambda volume: (volume.claim, volume.name))))
+
+
+def describe_node(name: str, is_worker: bool, part: NodeBackup) -> ManifestNode:
+    """Returns the entry for a node's report. A worker never has the datastore, whatever it says."""
+    defects = part.defects & {"lacks-images", UNCHECKED} if is_worker else part.defects - {"no-volumes"}
+    has_datastore = part.has_datastore and not is_worker
+    return ManifestNode(
+        name=name, worker=is_worker, snapshot=part.id, datastore=has_datastore, defects=tuple(sorted(defects))
+    )
+
+
+def from_tags(part: NodeBackup, worker: str, repository: str) -> Manifest:
+    """Returns a stand-in for the manifest of a backup by an earlier version, in the repository of `worker` if any."""
+    name = worker or _bounded(part.node)
+    return Manifest(
+        id=part.id,
+        sequence=0,
+        time=part.time,
+        clusterId=_bounded(part.cluster_id),
+        incarnation=_bounded(part.incarnation),
+        repository=repository,
+        nodes=(describe_node(name, bool(worker), part),),
+        volumes=tuple(_reported_volumes(name, part)),
+    )
+
+
+def _reported_volumes(node: str, part: NodeBackup) -> Iterator[ManifestVolume]:
+    for name in filter(VOLUME_NAME.fullmatch, part.volumes):
+        yield _with_data(ManifestVolume(name=name, claim=_bounded(part.volumes[name]), node=node), part.volume(name))
+
+
+def _with_data(volume: ManifestVolume, saved: VolumeBackup) -> ManifestVolume:
+    trashed = [saved.trashed] if saved.trashed else []
+    return replace(
+        volume,
+        generation=saved.generation,
+        snapshot=saved.snapshot,
+        changes=saved.changes,
+        consistency=saved.consistency.value,
+        defect=saved.defect[:40],
+        group=_bounded(saved.group),
+        olderCopies=(*volume.olderCopies, *trashed),
+        pauseSeconds=saved.pause_seconds if 0 < saved.pause_seconds < 1e6 else 0.0,  # JSON has no NaN
+        allocatedBytes=saved.allocated_bytes,
+        apparentBytes=saved.apparent_bytes,
+    )
+
+
+def _bounded(text: str) -> str:
+    return escape_control_chars(text[:MAX_TEXT])
+
+
+def saved_data(volume: ManifestVolume) -> VolumeBackup:
+    """Returns what is needed to restore a volume."""
+    is_known = volume.consistency in list(Consistency)
+    return VolumeBackup(
+        snapshot=volume.snapshot,
+        changes=volume.changes,
+        consistency=Consistency(volume.consistency) if is_known else Consistency.UNKNOWN,
+        defect=volume.defect,
+        group=volume.group,
+        generation=volume.generation,
+        pause_seconds=volume.pauseSeconds,
+        allocated_bytes=volume.allocatedBytes,
+        apparent_bytes=volume.apparentBytes,
+    )
+
+
+def node_part(manifest: Manifest, name: str) -> NodeBackup:
+    """Returns what is needed to restore a node."""
+    node, volumes = manifest.node(name), [volume for volume in manifest.volumes if volume.node == name]
+    return NodeBackup(
+        id=node.snapshot,
+        node=name,
+        cluster_id=manifest.clusterId,
+        incarnation=manifest.incarnation,
+        time=manifest.time,
+        has_datastore=node.datastore,
+        volumes={volume.name: volume.claim for volume in volumes},
+        stored={volume.name: saved_data(volume) for volume in volumes},
+        defects=frozenset(node.defects),
+    )
+
+
+def with_damage(manifest: Manifest, nodes: Sequence[str]) -> Manifest:
+    """Marks the parts of these nodes as damaged."""
+    if not nodes:
+        return manifest
+    return replace(
+        manifest,
+        nodes=tuple(replace(n, defects=(*n.defects, DAMAGED)) if n.name in nodes else n for n in manifest.nodes),
+        volumes=tuple(replace(v, defect=DAMAGED) if v.node in nodes and v.snapshot else v for v in manifest.volumes),
+    )

@@ -1,0 +1,319 @@
+"""The control plane's changes to a repository: it checks the nodes' uploads, writes the manifests, and prunes."""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from apimachinery import Obj
+from component_base.clock import Clock
+from component_base.suggested_commands import shell_command
+from contracts.backup_manifests import UNCHECKED, Manifest
+from contracts.storage_operations import ScheduleSpec
+from kinds.parts import ages
+from skiff.backup import catalog, records, repository_check, retention
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.records import Record, RepositoryState
+from skiff.backup.repository import Repository, cluster_id_of, prune_lock
+from skiff.backup.restic import QUARANTINE
+from skiff.backup.retention import AppliedRetention, RetentionPolicy
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
+
+#: How many of the last backups are missed if they vanish. Each record lists them.
+MAX_EXPECTED = 400
+
+
+@dataclass(frozen=True, kw_only=True)
+class Circumstances:
+    """What the cluster knows besides the repository."""
+
+    #: The API's manifests, of all repositories.
+    known: Sequence[Manifest] = ()
+    #: The runs of other backups that have not finished.
+    running: Collection[str] = ()
+    #: The nodes that are still uploading.
+    busy_nodes: Collection[str] = ()
+    #: Why nothing may expire now.
+    expiry_obstacle: str = ""
+
+
+class RepositoryWriter:
+    """Methods block, and raise CommandError or OSError. Those that write a record need the repository's Lease.
+
+    A `worker` of "" stands for the main repository. Different ones can be used in different threads.
+    """
+
+    def __init__(self, layout: Layout, repository: Repository, clock: Clock, report: Callable[[str], None]) -> None:
+        self.repository = repository
+        self.cluster_id = cluster_id_of(layout)
+        self.problems: list[str] = []
+        #: About the retention.
+        self.warnings: list[str] = []
+        #: What an earlier backup has reported as a problem, and is still so.
+        self.known_losses: list[str] = []
+        self._layout = layout
+        self._clock = clock
+        self._report = report
+        #: By worker, the snapshots at the last listing.
+        self._listings: dict[str, list[Obj]] = {}
+        #: The repositories that have failed their check, and those that had to be repaired.
+        self._unchecked: set[str] = set()
+        self.repaired: set[str] = set()
+
+    def prepare(self, worker: str, interval: float) -> set[str]:
+        """Checks a repository before a backup. Returns the IDs of its snapshots.
+
+        That of a worker is created if it is missing. The main one must have been read.
+        """
+        restic = self.repository.restic(worker)
+        snapshots = restic.snapshots(create=True) if worker else self.repository.listing
+        self._unchecked.discard(worker)
+        if not snapshots:
+            return set()
+        state, now = repository_check.load(self._layout, restic.access), self._clock.now()
+        parts = catalog.parse(snapshots)
+        sizes = {name: part.volume(name).allocated_bytes for part in parts for name in part.volumes}
+        is_size_known = not any(part.volumes_snapshot for part in parts)
+        state.plan(sum(sizes.values()) if is_size_known else catalog.MAX_BYTES, interval, now)
+        try:
+            if repaired := repository_check.check_and_repair(restic, state, now, self._report):
+                self.repaired.add(worker)
+                self.problems.append(
+                    f"{_title(worker)} was damaged and has been repaired; check its storage ({repaired})"
+                )
+        except (CommandError, OSError) as error:
+            self._unchecked.add(worker)
+            self.problems.append(f"{_title(worker)} failed its check, so backups may not restore: {error}")
+        repository_check.save(self._layout, restic.access, state)
+        return {snapshot["id"] for snapshot in snapshots}
+
+    def accept(self, worker: str, part: NodeBackup, earlier: Collection[str]) -> NodeBackup:
+        """Checks that a node's snapshots are in the repository, complete, and not `earlier`. Adds their full IDs."""
+        restic = self.repository.restic(worker)
+        self._listings[worker] = listing = restic.snapshots()
+        added = [snapshot["id"] for snapshot in listing if snapshot["id"] not in earlier]
+
+        def resolve(prefix: str) -> str:
+            found = [identifier for identifier in added if identifier.startswith(prefix)]
+            if not prefix or len(found) != 1:
+                raise CommandError(
+                    f"its backup has not arrived in {restic.access}; does it have a schedule of its own?"
+                )
+            return found[0]
+
+        stored = {
+            name: replace(saved, snapshot=resolve(saved.snapshot), changes=saved.changes and resolve(saved.changes))
+            for name, saved in part.stored.items()
+            if saved.snapshot and name in part.volumes
+        }
+        defects = part.defects | ({UNCHECKED} if worker in self._unchecked else set())
+        part = replace(part, id=resolve(part.id), stored=stored, volumes_snapshot="", defects=defects)
+        if worker and not restic.is_complete(part.snapshots()):
+            raise CommandError(f"its backup refers to data that {restic.access} lacks")
+        return part
+
+    def commit(
+        self, draft: Manifest, schedule: ScheduleSpec | None, is_repeated: bool, circumstances: Circumstances
+    ) -> Manifest:
+        """Writes a manifest, with its sequence. Then removes what expires by its `schedule`, if it has one.
+
+        A backup that `is_repeated` for a late node displaces no other.
+        """
+        record = self._next_record(circumstances)
+        earlier = [m for m in self.repository.catalog.manifests(self.cluster_id) if m.schedule == draft.schedule]
+        is_repeated = is_repeated or any(manifest.run == draft.run for manifest in earlier)
+        cycle = earlier[-1].cycle if earlier and is_repeated else record.sequence
+        manifest = replace(draft, sequence=record.sequence, cycle=cycle if schedule else 0)
+        state = replace(record.state, damaged=self._find_damage(manifest, record.state.damaged))
+        record = replace(record, manifest=manifest, state=state)
+        expired, may_remove = list[Manifest](), False
+        if schedule:
+            own = self.repository.catalog.with_record("", record).manifests(self.cluster_id)
+            own = [other for other in own if other.schedule == manifest.schedule]
+            applied = self._apply_retention(manifest.schedule, schedule, state, own)
+            record = replace(record, state=replace(state, retention={**state.retention, manifest.schedule: applied}))
+            if may_remove := schedule.expire and self._may_expire(own, circumstances):
+                expired = retention.expired_manifests(own, applied.policy, self._clock.now())
+        self._write(record, {other.id for other in expired})
+        if may_remove:
+            for error in self._remove(expired, manifest, circumstances):
+                command = shell_command("skiff backup schedule set", f"--name={manifest.schedule}", "--no-expire")
+                self.warnings.append(f"expired backups stay: {error}. If it forbids deletion, run `{command}`")
+        return manifest
+
+    def delete(self, doomed: Sequence[Manifest], vanished: Collection[str], circumstances: Circumstances) -> list[str]:
+        """Removes backups, and stops missing `vanished` ones. Returns the errors of what could not be removed."""
+        if busy := set(circumstances.busy_nodes) & {node.name for manifest in doomed for node in manifest.nodes}:
+            raise CommandError(f"node {min(busy)} is still being backed up; see `kubectl get clusterbackups`")
+        self._write(self._next_record(circumstances), {*vanished, *(manifest.id for manifest in doomed)})
+        return self._remove(doomed, None, circumstances) if doomed else []
+
+    def confirm_retention(self, name: str, policy: RetentionPolicy, circumstances: Circumstances) -> None:
+        """Records that a schedule's next backup applies this retention without a delay."""
+        record = self._next_record(circumstances)
+        applied = {**record.state.retention, name: AppliedRetention(policy=policy)}
+        self._write(replace(record, state=replace(record.state, retention=applied)), ())
+
+    def _next_record(self, circumstances: Circumstances) -> Record:
+        self.repository.snapshots()
+        current = self.repository.catalog
+        last, vanished = current.last(self.cluster_id), current.vanished(self.cluster_id, circumstances.known)
+        if vanished:
+            command = shell_command("skiff backup delete", *vanished)
+            self._report_loss(
+                not vanished.keys() <= last.state.vanished,
+                f"{len(vanished)} backups have vanished from {current.location}; find out who can delete there, "
+                f"and acknowledge it with `{command}`",
+            )
+        expected = {manifest.id: manifest.run for manifest in current.manifests(self.cluster_id)} | vanished
+        # One sequence for all repositories. The node's own count survives a restore of the datastore.
+        sequences = [last.sequence, repository_check.last_sequence(self._layout)]
+        sequences += [manifest.sequence for manifest in circumstances.known]
+        state = replace(last.state, expected=expected, vanished=frozenset(vanished))
+        return Record(cluster_id=self.cluster_id, sequence=max(sequences) + 1, state=state)
+
+    def _report_loss(self, is_new: bool, text: str) -> None:
+        if is_new:
+            self.problems.append(text)
+        else:
+            self.known_losses.append(text)
+
+    def _write(self, record: Record, removed: Collection[str]) -> None:
+        expected = [entry for entry in record.state.expected.items() if entry[0] not in removed]
+        expected += [(record.manifest.id, record.manifest.run)] if record.manifest else []
+        repository_check.save_sequence(self._layout, record.sequence)
+        self.repository.write(replace(record, state=replace(record.state, expected=dict(expected[-MAX_EXPECTED:]))))
+
+    def _find_damage(self, newest: Manifest, known: Mapping[str, tuple[str, ...]]) -> dict[str, tuple[str, ...]]:
+        """Runs after the uploads, which also complete older backups if the files that those lost are unchanged."""
+        backups = [*self.repository.catalog.manifests(self.cluster_id), newest]
+        damaged: dict[str, tuple[str, ...]] = {}
+        for worker in _repositories(backups):
+            nodes = [(m, node) for m in backups for node in m.nodes if node.snapshot and node.repository == worker]
+            parts = {(manifest.id, node.name): manifest.snapshots(node.name) for manifest, node in nodes}
+            lost = before = {key for key in parts if key[1] in known.get(key[0], ())}
+            try:
+                lost = self._damaged_parts(worker, parts, before)
+            except (CommandError, OSError) as error:
+                self._unchecked.add(worker)
+                self.problems.append(f"{_title(worker)} cannot be read: {error}")
+            for identifier, node in sorted(lost):
+                damaged[identifier] = (*damaged.get(identifier, ()), node)
+            if lost:
+                names = " ".join(sorted({identifier for identifier, _ in lost}))
+                self._report_loss(
+                    bool(lost - before),
+                    f"{_title(worker)} has lost data of the backups {names}; a restore brings back the rest",
+                )
+        return damaged
+
+    def _damaged_parts(
+        self, worker: str, parts: Mapping[tuple[str, str], Sequence[str]], before: set[tuple[str, str]]
+    ) -> set[tuple[str, str]]:
+        present = {snapshot["id"] for snapshot in self._listing(worker)}
+        lost = {key for key, snapshots in parts.items() if not present.issuperset(snapshots)}
+        restic = self.repository.restic(worker)
+        state = repository_check.load(self._layout, restic.access)
+        if worker in self._unchecked or not present:
+            return lost | before
+        if worker in self.repaired or state.has_missing_data or before - lost:
+            lost |= repository_check.incomplete(restic, [item for item in parts.items() if item[0] not in lost])
+            state.has_missing_data = restic.check(lock=False).has_missing_data
+            repository_check.save(self._layout, restic.access, state)
+        return lost
+
+    def _listing(self, worker: str) -> list[Obj]:
+        if worker and worker not in self._listings:
+            self._listings[worker] = self.repository.snapshots(worker)
+        return self._listings[worker] if worker else self.repository.listing
+
+    def forget_listings(self) -> None:
+        """Call this after the Lease was released, since others may have changed the repository."""
+        self._listings = {}
+
+    def _apply_retention(
+        self, name: str, schedule: ScheduleSpec, state: RepositoryState, backups: Sequence[Manifest]
+    ) -> AppliedRetention:
+        now, wanted = self._clock.now(), RetentionPolicy.of(schedule)
+        applied = state.retention.get(name, AppliedRetention()).advanced(wanted, backups, now, schedule.period(now))
+        if applied.pending:
+            command = shell_command("skiff backup schedule set", f"--name={name}", f"--keep={schedule.keep}")
+            self.warnings.append(
+                f"the retention was lowered, so backups expire in {ages.human_duration(applied.seconds_left)}. "
+                f"To keep them, raise it again; `{command}` names them, and asks whether to apply it now"
+            )
+        return applied
+
+    def _may_expire(self, backups: Sequence[Manifest], circumstances: Circumstances) -> bool:
+        obstacle = circumstances.expiry_obstacle
+        if "" in self._unchecked or self.repository.catalog.unreadable:
+            obstacle = "the repository has not passed its check"
+        workers = {node.name for manifest in backups for node in manifest.nodes if node.worker}
+        if uploading := set(circumstances.busy_nodes) - workers:
+            obstacle = f"node {min(uploading)} is still writing to the repository"
+        if obstacle:
+            self._report(f"no backup expires this time, since {obstacle}")
+        return not obstacle
+
+    def _remove(self, doomed: Sequence[Manifest], newest: Manifest | None, circumstances: Circumstances) -> list[str]:
+        """Removes the manifests first. With `newest`, also the snapshots that no manifest has taken. Returns errors."""
+        current, identifiers = self.repository.catalog, {manifest.id for manifest in doomed}
+        kept = [manifest for manifest in current.manifests() if manifest.id not in identifiers]
+        spared = {*circumstances.running, *current.vanished(self.cluster_id).values()}
+        if newest and self.repository.restic().has_quarantined_snapshots():  # one may be a manifest
+            self.warnings.append(f"unused snapshots stay until you remove {current.location}/{QUARANTINE}/snapshots")
+            newest = None
+        errors = []
+        with prune_lock(self._layout, self._report, is_reader=False):
+            for worker in _repositories([*doomed, *filter(None, [newest])]):
+                if worker in self._unchecked or worker in circumstances.busy_nodes:
+                    continue
+                try:
+                    listing = self._listing(worker)
+                    legacy = [other for other in current.legacy(worker, listing) if other.id not in identifiers]
+                    unused = _resolve(listing, records.used_snapshots(doomed, worker))
+                    unused |= records.leftovers(listing, newest, spared) if newest else set()
+                    unused -= _resolve(listing, records.used_snapshots([*kept, *legacy], worker))
+                    self._forget(worker, [*([] if worker else self._obsolete_records(identifiers)), *sorted(unused)])
+                except (CommandError, OSError) as error:
+                    errors.append(str(error))
+                    if not worker:  # the manifests may still exist
+                        return errors
+        for manifest in doomed:
+            self._report(f"removed backup {manifest.short_id}")
+        return errors
+
+    def _obsolete_records(self, removed: Collection[str]) -> list[str]:
+        last = self.repository.catalog.last(self.cluster_id)
+        return [
+            snapshot
+            for snapshot, record in self.repository.catalog.records.items()
+            if record is not last
+            if (record.manifest.id in removed if record.manifest else record.cluster_id == self.cluster_id)
+        ]
+
+    def _forget(self, worker: str, snapshots: Sequence[str]) -> None:
+        if snapshots:
+            restic = self.repository.restic(worker)
+            has_missing_data = repository_check.load(self._layout, restic.access).has_missing_data
+            self._listings.pop(worker, None)
+            restic.forget(snapshots, prune=not has_missing_data)  # which restic refuses
+            if not worker:
+                self.repository.snapshots()
+
+
+def _title(worker: str) -> str:
+    return f"the repository of node {worker}" if worker else "the repository"
+
+
+def _repositories(backups: Iterable[Manifest]) -> list[str]:
+    """Returns the main repository, and then those of the workers that have parts of these backups."""
+    return sorted({"", *(node.repository for manifest in backups for node in manifest.nodes if node.snapshot)})
+
+
+def _resolve(listing: Iterable[Obj], identifiers: Collection[str]) -> set[str]:
+    """Returns the listed snapshots among these. The tags of earlier versions may have only eight digits of an ID."""
+    return {
+        snapshot["id"] for snapshot in listing if snapshot["id"] in identifiers or snapshot["id"][:8] in identifiers
+    }

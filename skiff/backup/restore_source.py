@@ -1,0 +1,111 @@
+"""Selects the backup of a `skiff restore`, and the copies of the volumes that this node restores by itself.
+
+Functions raise CommandError.
+"""
+
+import os
+from collections.abc import Sequence
+
+from component_base.suggested_commands import shell_command
+from contracts.backup_manifests import Manifest
+from kubelet.volumes.local_path_store import DELETED, TrashedVolume
+from skiff.backup import copy_choice, restore
+from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind
+from skiff.backup.restore_context import RestoreContext
+from skiff.errors import CommandError
+from skiff.node.config import node_state
+
+
+def select(context: RestoreContext) -> tuple[Manifest, str]:
+    """Returns the backup, and the node whose part of it has the datastore, or with --volumes-only the volumes."""
+    options, current = context.options, restore.current_settings(context.layout)
+    node = options.node or (current.node_name if current else os.uname().nodename.lower())
+    manifest = context.backups.find(options.snapshot) if options.snapshot else _default(context, node)
+    if options.volumes_only:
+        node = manifest.nodes[0].name if manifest.is_legacy and not options.node else node
+        if not manifest.node(node).snapshot:
+            raise CommandError(f"backup {manifest.short_id} lacks node {node}; `skiff backup show` lists its nodes")
+        return manifest, node
+    if (
+        options.claim and not manifest.datastore_nodes
+    ):  # that only describes the PVC, and decides nothing about its data
+        others = [b for b in context.backups.list() if b.datastore_nodes and b.clusterId == manifest.clusterId]
+        manifest = min(others, key=lambda other: abs(other.time - manifest.time), default=manifest)
+    names = [part.name for part in manifest.datastore_nodes]
+    if not names:
+        raise CommandError(f"backup {manifest.short_id} has no datastore; restore its volumes with --pvc")
+    if node in names:
+        return manifest, node
+    is_only_choice = len(names) == 1 and not options.node and not manifest.node(node).missing
+    if options.namespace or is_only_choice:
+        return manifest, names[0]
+    raise CommandError(
+        f"backup {manifest.short_id} has no datastore of node {node}; pass --node with the control-plane node "
+        f"that this host replaces ({', '.join(names)}), or another --snapshot"
+    )
+
+
+def _default(context: RestoreContext, node: str) -> Manifest:
+    options, found = context.options, context.backups.list()
+    found = [b for b in found if (b.node(node).snapshot if options.volumes_only else b.datastore_nodes)]
+    clusters = {backup.clusterId for backup in found if backup.node(node).snapshot}
+    own, prefix = node_state.load(context.layout).cluster_id, f"{options.namespace}/"
+    if any(volume.claim.startswith(prefix) for b in found if b.clusterId == own for volume in b.volumes):
+        clusters = {own}
+    found = [backup for backup in found if backup.clusterId in clusters] or found
+    if options.claim:  # it may have been deleted before the last backup
+        claim = prefix + options.claim
+        found = [b for b in found if any(v.claim == claim and v.claimUid for v in b.volumes)] or found
+    manifest = copy_choice.choose_backup(found)
+    missed = context.backups.missed(manifest.clusterId)
+    for known in reversed(context.backups.known):
+        if known.id in missed and known.sequence > manifest.sequence:
+            raise CommandError(
+                f"the newer backup {known.id} is missing: {missed[known.id]}. "
+                f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
+            )
+    return manifest
+
+
+def use_flag(claim: str, copy: str) -> str:
+    """Returns the arguments by which the owner chooses a copy."""
+    return shell_command("--use", f"{claim}={copy}")
+
+
+def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolume]) -> Choice:
+    """Chooses the backup for a volume of `context.source`. Its `newer` copies include those in the trash."""
+    claim, saved = context.source.volumes[name], context.source.volume(name)
+    backups = [backup for backup in context.backups.list() if backup.clusterId == context.source.cluster_id]
+    # The datastore names this volume in this generation, so other copies need a transfer.
+    candidates = [c for c in copy_choice.in_backups(backups, {name: ""}) if c.generation == saved.generation]
+    candidates += [
+        trash_candidate(entry.path.name, context.source.node)
+        for entry in trash
+        if (entry.volume, entry.reason) == (name, DELETED)
+    ]
+    try:
+        choice = copy_choice.choose(candidates, (name,), Goal.OVERWRITE, context.options.requested_copy(claim))
+    except DoubtfulChoiceError as error:
+        if context.options.snapshot and not (saved.snapshot or claim in context.options.copies):
+            raise copy_choice.NoCopyError("this backup lacks its data") from error
+        raise CommandError(
+            f"nothing was restored. PVC {claim}: {error.explain(lambda c: use_flag(claim, c))}"
+        ) from error
+    return choice
+
+
+def trash_candidate(entry: str, node: str, unavailable: str = "") -> Candidate:
+    """Describes an entry of a node's trash, which is named TIME.REASON.VOLUME."""
+    time, _, volume = entry.split(".")
+    return Candidate(kind=Kind.TRASH, name=entry, volumes=(volume,), node=node, time=int(time), unavailable=unavailable)
+
+
+def earlier_backup(context: RestoreContext, volume: str = "") -> Manifest | None:
+    """Returns the last backup before the selected one that has the datastore, or a good copy of `volume`."""
+    assert context.manifest is not None
+    backups = [backup for backup in context.backups.list() if backup.clusterId == context.manifest.clusterId]
+    for backup in reversed(backups[: backups.index(context.manifest)]):
+        copies = copy_choice.in_backups([backup], {volume: ""})
+        if any(not copy.flaw for copy in copies) if volume else backup.datastore_nodes:
+            return backup
+    return None

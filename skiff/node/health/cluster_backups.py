@@ -1,0 +1,103 @@
+"""Judges a backup schedule by its ClusterBackups. Pure."""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+
+from apimachinery import timestamps
+from component_base.suggested_commands import shell_command
+from contracts import storage_operations as api
+from contracts.backup_manifests import BackupManifest
+from contracts.storage_operations import ClusterBackup, ClusterBackupSchedule, Phase
+from kinds.parts import ages
+from skiff.backup.schedules import GRACE_SECONDS, OVERDUE_FACTOR
+from skiff.node.host.preflight import Finding
+
+BACKUPS, INCOMPLETE_BACKUPS = "cluster backups", "incomplete backups"
+VERIFICATION, RETENTION, ACCESS = "backup verification", "backup retention", "backup storage access"
+
+
+def evaluate(
+    schedule: ClusterBackupSchedule, backups: Sequence[ClusterBackup], nodes: Collection[str], now: float
+) -> Iterator[Finding]:
+    """Reports the last attempts, and whether the next backup is overdue. `backups` are sorted oldest first."""
+    name, runs = schedule.metadata.name, api.runs_of(schedule, backups, now)
+    findings = list(_check_settings(schedule, now))
+    if not schedule.spec.suspend:
+        findings += [*_check_backups(schedule, runs, nodes, now), *_check_verification(name, runs, now)]
+    for finding in findings:  # each subject is notified once
+        yield finding if name == api.SCHEDULE_NAME else replace(finding, subject=f"{finding.subject} ({name})")
+
+
+def evaluate_lost(lost: Sequence[BackupManifest]) -> Iterator[Finding]:
+    """Reports the backups that have vanished or lost data, until they are deleted or expire."""
+    for location in sorted({obj.spec.repository for obj in lost}):
+        identifiers = [obj.spec.id for obj in lost if obj.spec.repository == location]
+        detail = f"{len(identifiers)} backups in {location} have vanished or lost data"
+        hint = f"see `skiff backup list`; `{shell_command('skiff backup delete', *identifiers[:10])}` gives them up"
+        yield Finding("lost backups", False, detail, hint, fatal=False)
+
+
+def _flags(flag: str, name: str) -> list[str]:
+    return [] if name == api.SCHEDULE_NAME else [f"{flag}={name}"]
+
+
+def _check_settings(schedule: ClusterBackupSchedule, now: float) -> Iterator[Finding]:
+    name, spec = schedule.metadata.name, schedule.spec
+    if workers := schedule.metadata.annotations.get(api.WITHDRAW_ANNOTATION):
+        done = shell_command("kubectl annotate clusterbackupschedule", name, f"{api.WITHDRAW_ANNOTATION}-")
+        detail = f"these workers no longer need access to {spec.repository}, but may still have it: {workers}"
+        hint = f"rotate the storage credentials, or withdraw their mounts; then run `{done}`"
+        yield Finding(ACCESS, False, detail, hint, fatal=False)
+    if spec.suspend:
+        command = shell_command("skiff backup schedule set", *_flags("--name", name), f"--repository={spec.repository}")
+        yield Finding(BACKUPS, False, "turned off", f"`{command}` turns them on", fatal=False, is_note=True)
+    elif spec.cron:
+        try:
+            spec.next_cron_time(now)
+        except ValueError as error:
+            hint = f"correct it with `{shell_command('kubectl edit clusterbackupschedule', name)}`"
+            yield Finding("backup schedule", False, f"its interval applies, since its cron is invalid: {error}", hint)
+
+
+def _check_backups(
+    schedule: ClusterBackupSchedule, runs: Sequence[ClusterBackup], nodes: Collection[str], now: float
+) -> Iterator[Finding]:
+    cycle, scheduled = api.current_cycle(runs), [run for run in runs if run.is_scheduled and not run.spec.verify]
+    results = {node.name: node for run in cycle for node in run.status.nodes if node.name in nodes}
+    volumes = {volume.name: volume for run in cycle for volume in run.status.volumes}
+    problems = [run.status.message for run in cycle[-1:] if run.status.phase == Phase.FAILED]
+    problems += [problem for run in cycle for problem in run.status.problems]
+    problems += api.describe_problems(results.values(), volumes.values())
+    # One tenant's failing hook must not hide the loss of the repository.
+    flaws = {problem for node in results.values() if node.snapshot for problem in node.problems}
+    command = shell_command("skiff backup create", *_flags("--schedule", schedule.metadata.name))
+    for problem in dict.fromkeys(problems):
+        subject = INCOMPLETE_BACKUPS if problem in flaws else BACKUPS
+        yield Finding(subject, False, f"in the last attempt, {problem}", f"after fixing this, run `{command}`")
+    for warning in (warning for node in results.values() for warning in node.warnings):
+        yield Finding("volume backups", False, warning, fatal=False, is_note=True)
+    for run in [run for run in scheduled if run.status.backup][-1:]:
+        if run.status.scheduleGeneration == schedule.metadata.generation:
+            yield from (Finding(RETENTION, False, warning, fatal=False) for warning in run.status.warnings)
+    # Manual backups must not hide a schedule that has stopped.
+    regular = api.current_cycle(scheduled) or cycle
+    last = regular[0].created if regular else timestamps.parse_or(schedule.metadata.creationTimestamp, now)
+    is_overdue = now - last > OVERDUE_FACTOR * (schedule.spec.next_time(last) - last) + GRACE_SECONDS
+    if is_overdue or not problems:
+        age = ages.human_duration(max(0, now - (cycle[0].created if cycle and not is_overdue else last)))
+        detail = f"the latest in {schedule.spec.repository} is {age} old" if cycle else "none has finished yet"
+        hint = "see `kubectl get clusterbackups`"
+        yield Finding(BACKUPS, bool(cycle) and not is_overdue, detail, hint, is_overdue, is_note=not is_overdue)
+
+
+def _check_verification(name: str, runs: Sequence[ClusterBackup], now: float) -> Iterator[Finding]:
+    finished = [run for run in runs if run.spec.verify and run.status.phase.is_final]
+    # A command that could not begin has told its user.
+    for run in [run for run in finished if run.is_automatic or run.status.phase != Phase.FAILED][-1:]:
+        if run.status.phase == Phase.SUCCEEDED:
+            age = ages.human_duration(max(0, now - run.created))
+            yield Finding(VERIFICATION, True, f"a backup was restored to scratch space {age} ago")
+            continue
+        command = shell_command("skiff backup verify", *_flags("--schedule", name))
+        for problem in run.status.problems or [run.status.message]:
+            yield Finding(VERIFICATION, False, problem, f"after fixing this, back up and run `{command}` again")

@@ -1,0 +1,148 @@
+"""Has one node write its part of a backup, and checks that it has arrived."""
+
+import asyncio
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from apimachinery import Obj
+from contracts.storage_operations import (
+    SCHEDULE_NAME,
+    SHARED_WITH_ANNOTATION,
+    ClusterBackupSchedule,
+    NodeStatus,
+)
+from skiff.backup import credentials
+from skiff.backup.catalog import RUN_TAG, NodeBackup
+from skiff.backup.legacy_schedule import LegacySchedule
+from skiff.backup.node_backup import PartRequest
+from skiff.backup.repository_writer import RepositoryWriter
+from skiff.backup.restic import RepositoryAccess
+from skiff.backup.retention import KEEP_ALL
+from skiff.errors import CommandError
+from skiff.node.workflow import Reporter
+from skiff.storage import schedule
+from skiff.storage.agent.backups import Identity, NodeBackups, Outcome
+from skiff.storage.agent.connection import printable
+from skiff.storage.agent_client import Agent, AgentError
+from skiff.storage.cluster import Cluster
+from skiff.storage.relay import backends, rclone_remotes
+from skiff.storage.relay.session import relay
+
+#: Its next attempt continues the upload.
+MAX_NODE_SECONDS = 2 * 86_400.0
+
+
+@dataclass
+class Part:
+    """What is known of one node's part."""
+
+    node: str
+    #: True until the node has proven otherwise.
+    is_worker: bool = True
+    has_begun: bool = False
+    backup: NodeBackup | None = None
+    problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def status(self) -> NodeStatus:
+        problems = self.problems
+        if not (self.backup or problems):
+            problems = [f"node {self.node} {'has not finished in time' if self.has_begun else 'is still busy'}"]
+        return NodeStatus(self.node, self.backup.id if self.backup else "", tuple(problems), tuple(self.warnings))
+
+
+def without_credentials(access: RepositoryAccess) -> RepositoryAccess:
+    """Returns a repository's location and password, but nothing that opens its storage."""
+    return RepositoryAccess(str(access), access.password)
+
+
+@dataclass(frozen=True)
+class PartWriter:
+    """Writes the parts of one ClusterBackup. Without a `schedule`, a command has named the repository."""
+
+    cluster: Cluster
+    writer: RepositoryWriter
+    schedule: ClusterBackupSchedule | None
+    request: PartRequest
+    report: Reporter
+
+    @property
+    def interval(self) -> float:
+        return self.schedule.spec.period(self.cluster.clock.now()) if self.schedule else 0.0
+
+    async def write(self, part: Part, node: Obj | None, in_main: set[str]) -> None:
+        """Fills in `part`. `in_main` has the snapshots that the main repository had before."""
+        try:
+            async with asyncio.timeout(MAX_NODE_SECONDS), self.cluster.agent(part.node, node, self.report) as agent:
+                await self._write(part, agent, node, in_main)
+        except (CommandError, OSError) as error:
+            reason = printable(str(error)) or "it takes too long"
+            part.problems.append(reason if isinstance(error, AgentError) else f"node {part.node}: {reason}")
+            self.report(part.problems[-1])
+
+    async def _write(self, part: Part, agent: Agent, node: Obj | None, in_main: set[str]) -> None:
+        identity = await schedule.identify(self.cluster, agent)
+        part.is_worker = not identity.proof
+        worker = part.node if part.is_worker else ""
+        if self.schedule and identity.has_relay and not worker:
+            await self._share_credentials(agent, self.schedule)
+        earlier = await asyncio.to_thread(self.writer.prepare, worker, self.interval) if worker else in_main
+        access = self.writer.repository.access(worker)
+        is_legacy = not identity.has_relay
+        if worker and backends.lacks_rclone(access) and self._has_had_credentials(node):
+            part.problems.append(f"node {worker} keeps its credentials without rclone; {rclone_remotes.INSTALL_HINT}")
+            is_legacy = True
+        outcome = await (
+            self._upload_legacy(agent, node, identity, access) if is_legacy else self._upload(agent, worker)
+        )
+        part.problems += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.problems]
+        part.warnings += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.warnings]
+        part.backup = await asyncio.to_thread(self.writer.accept, worker, outcome.backup, earlier)
+        if self.schedule and not is_legacy:
+            retire = NodeBackups.retire_legacy_schedule
+            had_access = await agent.call(retire, without_credentials(access), self.schedule.spec)
+            if worker and node:
+                await schedule.record_relayed(self.cluster, self.schedule.metadata.name, node, had_access)
+            if worker and had_access:
+                self.report(f"node {worker} has removed its storage credentials; rotate them, or withdraw its mount")
+
+    async def _share_credentials(self, agent: Agent, planned: ClusterBackupSchedule) -> None:
+        entry = credentials.load(self.cluster.layout).get(planned.metadata.name)
+        if entry is None or entry.spec.repository != planned.spec.repository:
+            entry = credentials.inherited(self.writer.repository.access())
+        if not (await schedule.require(self.cluster, planned.metadata.name)).spec.suspend:
+            await agent.call(NodeBackups.store_schedule, planned.metadata.name, entry)
+
+    async def _upload(self, agent: Agent, worker: str) -> Outcome:
+        restic = self.writer.repository.restic(worker)
+        request = replace(self.request, reads_all=worker in self.writer.repaired)
+        # Another control-plane node has the credentials, but it need not have the disk.
+        if worker or (agent.node != self.cluster.node_name and restic.access.directory()):
+            async with relay(agent, restic, f"{RUN_TAG}={request.run}"):
+                return await agent.call(NodeBackups.write_part, without_credentials(restic.access), True, request)
+        return await agent.call(NodeBackups.write_part, restic.access, False, request)
+
+    def _has_had_credentials(self, node: Obj | None) -> bool:
+        """Any worker can pretend to run an earlier version, so this is decided by what the upgrade has recorded."""
+        shared = schedule.listed(self.schedule, SHARED_WITH_ANNOTATION) if self.schedule else ()
+        return node is not None and node["metadata"]["uid"] in shared
+
+    async def _upload_legacy(
+        self, agent: Agent, node: Obj | None, identity: Identity, access: RepositoryAccess
+    ) -> Outcome:
+        if self.schedule is None or not (self.schedule.metadata.name == SCHEDULE_NAME or identity.has_own_schedule):
+            raise CommandError(f"its version knows only the schedule {SCHEDULE_NAME}; run `skiff upgrade` there")
+        if not identity.has_own_schedule:
+            if not (identity.proof or self._has_had_credentials(node) or access == without_credentials(access)):
+                raise CommandError("its version would need the storage credentials; run `skiff upgrade` there")
+            legacy = LegacySchedule(
+                access=access,
+                every_seconds=self.interval,
+                keep=KEEP_ALL.keep,
+                # With the current one, it would compete for the coordination of backups.
+                revision=max(1, self.schedule.spec.credentialsRevision - 1),
+            )
+            await agent.call(NodeBackups.configure_legacy, legacy)
+        return await agent.call(NodeBackups.back_up_legacy, {})

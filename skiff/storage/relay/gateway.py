@@ -1,0 +1,170 @@
+"""Decides a node's requests to its repository, so that nothing it adds can change what an earlier backup restores.
+
+A node knows its repository's key, so forbidding deletion is not enough. It may add no key, no index of its own, and no
+second version of a blob that the repository has.
+"""
+
+import hashlib
+import json
+import os
+import re
+import subprocess
+import tempfile
+import threading
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from http import HTTPStatus
+
+from component_base import subprocesses
+from skiff.backup.restic import Restic
+from skiff.storage.protocol import StorageRequest
+from skiff.storage.relay import backends, restic_format
+from skiff.storage.relay.backends import Backend
+from skiff.storage.relay.restic_format import Blob, RepositoryKey
+
+_PATH = re.compile(r"/(config|(?P<kind>data|index|keys|locks|snapshots)/(?P<name>[0-9a-f]{64})?)")
+#: As in restic.
+BLOBS_PER_INDEX = 50_000
+MAX_SNAPSHOT_BYTES = 1 << 20
+#: In one backup. The control plane has to read them all.
+MAX_SNAPSHOTS, MAX_LOCKS = 5000, 100
+_SNAPSHOT_FIELD = re.compile(r"[a-z_]+")
+
+
+class Gateway:
+    """Serves one backup of one node. Its methods block, and may run in several threads.
+
+    `blobs` has the lines of `restic list blobs`. Each new snapshot must have `tag`; without one, nothing may be added.
+    """
+
+    def __init__(self, backend: Backend, key: RepositoryKey, blobs: Iterable[str], tag: str) -> None:
+        self._backend = backend
+        self._key = key
+        # Eight bytes for each of millions. Python's hash has a random key, so a tenant cannot plant a collision.
+        self._known_blobs = array("q", sorted(hash(line.strip()) for line in blobs))
+        self._tag = tag
+        self._mutex = threading.Lock()
+        self._unindexed: dict[str, list[Blob]] = {}
+        self._locks: set[str] = set()
+        self._snapshots: set[str] = set()
+        #: Why the last upload was denied or failed. restic would only show the status code.
+        self.error = ""
+
+    def handle(self, request: StorageRequest, body: bytes) -> tuple[int, bytes]:
+        """Returns the status and body of the response. For HEAD, the body is the file's size in decimal."""
+        path = _PATH.fullmatch(request.path)
+        if path is None:
+            return HTTPStatus.FORBIDDEN, b""
+        kind, name = path["kind"] or "", path["name"] or ""
+        try:
+            match request.method:
+                case "GET" if kind and not name:
+                    files = [{"name": file, "size": size} for file, size in self._backend.list(kind).items()]
+                    return HTTPStatus.OK, json.dumps(files).encode()
+                case "GET":
+                    return HTTPStatus.OK, self._backend.read(kind, name or "config", request.offset, request.length)
+                case "HEAD" if name or not kind:
+                    return HTTPStatus.OK, str(self._backend.size(kind, name or "config")).encode()
+                case "POST" if name and self._tag:
+                    self._add(kind, name, body)
+                case "DELETE" if kind == "locks" and name in self._locks:
+                    self._backend.remove_lock(name)
+                    self._locks.discard(name)
+                case _:
+                    return HTTPStatus.FORBIDDEN, b""
+        except (ValueError, RecursionError, FileExistsError) as error:
+            self.error = f"its file {kind}/{name[:8]} was denied: {error}"
+            return HTTPStatus.FORBIDDEN, b""
+        except OSError as error:
+            if isinstance(error, FileNotFoundError) and request.method != "POST":
+                return HTTPStatus.NOT_FOUND, b""
+            self.error = f"the storage has failed: {error}"
+            return HTTPStatus.INTERNAL_SERVER_ERROR, b""
+        return HTTPStatus.OK, b""
+
+    def close(self) -> None:
+        """Indexes the packs of an interrupted backup, so that the next one continues it, and removes its locks."""
+        with suppress(OSError):
+            self._write_index()
+        for name in list(self._locks):
+            with suppress(OSError):
+                self._backend.remove_lock(name)
+
+    def _add(self, kind: str, name: str, content: bytes) -> None:
+        if hashlib.sha256(content).hexdigest() != name:
+            raise ValueError("its name is not its checksum")
+        if kind == "data":
+            self._add_pack(name, content)
+        elif kind == "index":  # restic does not read its own index files back by name
+            self._write_index()
+        elif kind == "snapshots" and len(self._snapshots) < MAX_SNAPSHOTS:
+            self._check_snapshot(content)
+            self._write_index()
+            self._backend.create(kind, name, content)
+            self._snapshots.add(name)
+        elif kind == "locks" and len(self._locks) < MAX_LOCKS and len(content) < MAX_SNAPSHOT_BYTES:
+            self._key.decrypt(content)
+            self._backend.create(kind, name, content)
+            self._locks.add(name)
+        else:
+            raise ValueError("a backup does not need it")
+
+    def _add_pack(self, name: str, content: bytes) -> None:
+        blobs = restic_format.pack_blobs(self._key, content)
+        for blob in blobs:
+            wanted = hash(f"{blob.type} {blob.id}")
+            position = bisect_left(self._known_blobs, wanted)
+            if position < len(self._known_blobs) and self._known_blobs[position] == wanted:
+                raise ValueError(f"the repository already has blob {blob.id[:8]}")
+        self._backend.create("data", name, content)
+        with self._mutex:
+            self._unindexed[name] = blobs
+            is_full = sum(map(len, self._unindexed.values())) >= BLOBS_PER_INDEX
+        if is_full:
+            self._write_index()
+
+    def _write_index(self) -> None:
+        with self._mutex:
+            if self._unindexed:
+                plaintext = restic_format.encode_index(self._unindexed)
+                content = self._key.encrypt(plaintext, os.urandom(restic_format.NONCE_BYTES))
+                self._backend.create("index", hashlib.sha256(content).hexdigest(), content)
+                self._unindexed.clear()
+
+    def _check_snapshot(self, content: bytes) -> None:
+        """With the tag of this backup, a snapshot cannot pass for one from before there were manifests."""
+        if len(content) > MAX_SNAPSHOT_BYTES:
+            raise ValueError("it is too large")
+        snapshot = json.loads(_decompress(self._key.decrypt(content)))
+        is_plain = isinstance(snapshot, dict) and all(map(_SNAPSHOT_FIELD.fullmatch, snapshot))
+        if not (is_plain and isinstance(snapshot.get("tags"), list) and self._tag in snapshot["tags"]):
+            raise ValueError("it does not belong to this backup")
+
+
+def _decompress(plaintext: bytes) -> bytes:
+    """Returns at most MAX_SNAPSHOT_BYTES of a file's JSON. Version 2 marks Zstandard by a first byte of 2."""
+    if plaintext[0] != 2:
+        return plaintext
+    with tempfile.TemporaryFile(buffering=0) as file:
+        file.write(plaintext[1:])
+        file.seek(0)
+        with subprocesses.start(["zstd", "-dqq"], stdin=file, stdout=subprocess.PIPE) as process:
+            assert process.stdout is not None
+            content = process.stdout.read(MAX_SNAPSHOT_BYTES)
+            process.kill()
+    return content
+
+
+@contextmanager
+def open_gateway(restic: Restic, tag: str) -> Iterator[Gateway]:
+    """Yields a gateway to an existing repository. The calling thread must outlive it. Raises CommandError, OSError."""
+    with backends.connect(restic.access) as backend:
+        if tag and backend.list("locks"):
+            restic.remove_stale_locks()
+        gateway = Gateway(backend, RepositoryKey(restic.key()), restic.blobs() if tag else (), tag)
+        try:
+            yield gateway
+        finally:
+            gateway.close()

@@ -1,0 +1,84 @@
+"""Reads the headers of restic's pack files, and writes its index files. Pure.
+
+Source: "Repository Format" in restic's design document, for the versions 1 and 2. All functions raise ValueError.
+"""
+
+import json
+import struct
+from base64 import b64decode
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.poly1305 import Poly1305
+
+NONCE_BYTES, MAC_BYTES = 16, 16
+MAX_HEADER_BYTES = 16 << 20
+_PLAIN_ENTRY, _COMPRESSED_ENTRY = struct.Struct("<BI32s"), struct.Struct("<BII32s")
+
+
+class Blob(msgspec.Struct, frozen=True, omit_defaults=True):
+    """An entry of a pack's header, with the field names of an index file. Sizes are in bytes."""
+
+    id: str
+    type: str
+    offset: int
+    length: int
+    uncompressed_length: int = 0
+
+
+class RepositoryKey:
+    """AES-256-CTR with Poly1305-AES, from the output of `restic cat masterkey`."""
+
+    def __init__(self, printed: bytes) -> None:
+        key = json.loads(printed)
+        self._cipher = algorithms.AES(b64decode(key["encrypt"]))
+        self._mac_cipher = algorithms.AES(b64decode(key["mac"]["k"]))
+        self._mac_key = b64decode(key["mac"]["r"])
+
+    def encrypt(self, plaintext: bytes, nonce: bytes) -> bytes:
+        """`nonce` must be NONCE_BYTES random bytes."""
+        ciphertext = Cipher(self._cipher, modes.CTR(nonce)).encryptor().update(plaintext)
+        return nonce + ciphertext + Poly1305.generate_tag(self._one_time_key(nonce), ciphertext)
+
+    def decrypt(self, sealed: bytes) -> bytes:
+        nonce, ciphertext, mac = sealed[:NONCE_BYTES], sealed[NONCE_BYTES:-MAC_BYTES], sealed[-MAC_BYTES:]
+        if not ciphertext or not any(nonce):
+            raise ValueError("it is not encrypted")
+        try:
+            Poly1305.verify_tag(self._one_time_key(nonce), ciphertext, mac)
+        except InvalidSignature:
+            raise ValueError("it is not encrypted with the repository's key") from None
+        return Cipher(self._cipher, modes.CTR(nonce)).decryptor().update(ciphertext)
+
+    def _one_time_key(self, nonce: bytes) -> bytes:
+        return self._mac_key + Cipher(self._mac_cipher, modes.ECB()).encryptor().update(nonce)
+
+
+def pack_blobs(key: RepositoryKey, pack: bytes) -> list[Blob]:
+    """Returns the blobs that a pack file's header lists. They must fill the file exactly."""
+    header_bytes = int.from_bytes(pack[-4:], "little")
+    end = len(pack) - 4 - header_bytes
+    if end < 0 or header_bytes > MAX_HEADER_BYTES:
+        raise ValueError("its header is too large")
+    header = key.decrypt(pack[end:-4])
+    blobs, position, offset = [], 0, 0
+    while position < len(header):
+        entry = _PLAIN_ENTRY if header[position] < 2 else _COMPRESSED_ENTRY
+        if position + entry.size > len(header):
+            raise ValueError("its header is truncated")
+        kind, length, *uncompressed, identifier = entry.unpack_from(header, position)
+        if kind > 3 or length < NONCE_BYTES + MAC_BYTES or uncompressed == [0]:
+            raise ValueError("its header has an invalid entry")
+        blobs.append(Blob(identifier.hex(), "tree" if kind % 2 else "data", offset, length, *uncompressed))
+        position += entry.size
+        offset += length
+    if offset != end:
+        raise ValueError("its header does not match its size")
+    return blobs
+
+
+def encode_index(packs: Mapping[str, Sequence[Blob]]) -> bytes:
+    """Returns the plaintext of an index file for these packs, by their IDs."""
+    return msgspec.json.encode({"packs": [{"id": pack, "blobs": blobs} for pack, blobs in packs.items()]})

@@ -18,7 +18,7 @@ if grep -qs Y /sys/module/apparmor/parameters/enabled; then package_of[apparmor_
 declare -A only_tests=(
   [etcdctl]=etcd-client [etcd]=etcd-server [docker-registry]=docker-registry [curl]=curl [mkfs.ext4]=e2fsprogs
   [openssl]=openssl [buildah]=buildah [dbus-daemon]=dbus-daemon [bindfs]=bindfs [catatonit]=catatonit
-  [restic]=restic [pebble]=pebble
+  [restic]=restic [rclone]=rclone [pebble]=pebble
 )
 
 case $wanted in

@@ -6,7 +6,7 @@ FROM ${BASE}
 
 RUN set -e; missing=""; \
     for package in apparmor busybox-static ca-certificates containerd containernetworking-plugins etcd-server haproxy \
-        iproute2 iptables mount nano nftables openssl procps python3 python3-venv restic rsync runc wireguard-go wireguard-tools zstd; do \
+        iproute2 iptables mount nano nftables openssl procps python3 python3-venv rclone restic rsync runc wireguard-go wireguard-tools zstd; do \
       dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q "ok installed" || missing="$missing $package"; \
     done; \
     if [ -n "$missing" ]; then \

@@ -1,0 +1,182 @@
+"""Real restic writes through the relay, and `restic check` on the storage itself is the reference."""
+
+import asyncio
+import hashlib
+import os
+import re
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import TypeVar
+from unittest.mock import AsyncMock, Mock
+
+import httpx
+import pytest
+
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.storage.agent import relay_server
+from skiff.storage.protocol import StorageRequest
+from skiff.storage.relay import backends, rclone_remotes
+from skiff.storage.relay.gateway import Gateway, open_gateway
+from skiff.storage.relay.restic_format import RepositoryKey
+from skiff.storage.relay.session import relay
+from tests.support.restic_repository import create_repository
+
+PASSWORD, TAG = "secret", "skiff-run=1"
+T = TypeVar("T")
+
+
+def open_restic(location: object, cache: Path | None = None) -> Restic:
+    return Restic(RepositoryAccess(str(location), PASSWORD), cache, print)
+
+
+@pytest.fixture
+def storage(tmp_path: Path) -> Path:
+    create_repository(tmp_path / "repository", PASSWORD)
+    (tmp_path / "source/volume").mkdir(parents=True)
+    (tmp_path / "source/volume/random").write_bytes(os.urandom(3 << 20))
+    return tmp_path / "repository"
+
+
+@pytest.fixture
+def append_only(storage: Path) -> Iterator[str]:
+    """Yields the location of a REST server that forbids deletion."""
+    command = "rclone", "serve", "restic", "--config=", "--append-only", "--addr=127.0.0.1:0", "--user=u", "--pass=p"
+    with subprocess.Popen([*command, storage], stderr=subprocess.PIPE, text=True) as server:
+        try:
+            address = next(found[0] for line in server.stderr or () if (found := re.search(r"127.0.0.1:\d+", line)))
+            yield f"rest:http://u:p@{address}/"
+        finally:
+            server.kill()
+
+
+def as_worker(location: object, work: Callable[[str], T], tag: str = TAG) -> T:
+    """Calls `work` with the location that a worker's restic gets."""
+
+    async def run() -> T:
+        loop, connection = asyncio.get_running_loop(), Mock()
+        agent = Mock(node="w", send=AsyncMock(side_effect=lambda message: connection.divert(message)))
+        connection.send = lambda message: asyncio.run_coroutine_threadsafe(agent.peer.send(message), loop).result()
+        async with relay(agent, open_restic(location), tag):
+            with relay_server.serve(connection) as url:
+                return await asyncio.to_thread(work, url)
+
+    return asyncio.run(run())
+
+
+def files_of(storage: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in storage.rglob("*") if path.is_file()}
+
+
+def post(gateway: Gateway, kind: str, content: bytes) -> int:
+    return gateway.handle(StorageRequest(0, "POST", f"/{kind}/{hashlib.sha256(content).hexdigest()}"), content)[0]
+
+
+@pytest.mark.parametrize("backend", ["directory", "rest", "rclone"])
+def test_two_backups_pass_restics_check_and_restore(
+    backend: str, storage: Path, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    location = request.getfixturevalue("append_only") if backend == "rest" else storage
+    location = f"rclone:{storage}" if backend == "rclone" else location
+    source, parent = tmp_path / "source", ""
+
+    def back_up(url: str) -> tuple[str, str]:
+        return open_restic(url, tmp_path / "cache").backup(source, ["volume"], "w", [TAG], parent)
+
+    for text in ("first", "second"):
+        (source / "volume/text").write_text(text * 1000)
+        parent, error = as_worker(location, back_up)
+        assert not error
+    assert not any((storage / "locks").iterdir())
+    assert sum(map(len, files_of(storage).values())) < 4 << 20, "the second backup is incremental"
+    check = "restic", "--no-cache", f"--repo={storage}", "check", "--read-data"
+    assert b"pack " not in subprocess.check_output(check, env={**os.environ, "RESTIC_PASSWORD": PASSWORD})
+    as_worker(location, lambda url: open_restic(url).restore(parent, ["volume"], tmp_path / "restored"), tag="")
+    subprocess.run(["diff", "-r", source, tmp_path / "restored"], check=True)
+
+
+def test_a_node_can_change_nothing_that_earlier_backups_need(storage: Path, tmp_path: Path) -> None:
+    restic = open_restic(storage)
+    restic.backup(tmp_path / "source", ["volume"], "w", ["earlier"])
+    key, before = RepositoryKey(restic.key()), files_of(storage)
+
+    def sealed(plaintext: bytes) -> bytes:
+        return key.encrypt(plaintext, os.urandom(16))
+
+    with open_gateway(restic, TAG) as gateway:
+        for path, content in before.items():
+            name = "/config" if path.name == "config" else f"/{path.relative_to(storage).parts[0]}/{path.name}"
+            assert gateway.handle(StorageRequest(0, "GET", name), b"") == (200, content)
+            for method in ("DELETE", "POST", "PUT"):
+                assert gateway.handle(StorageRequest(0, method, name), b"marker")[0] == 403
+        assert gateway.handle(StorageRequest(0, "GET", "/../source/volume/random"), b"")[0] == 403
+        assert [post(gateway, kind, b"marker" * 10) for kind in ("keys", "data", "snapshots", "locks")] == [403] * 4
+        assert post(gateway, "snapshots", sealed(b'{"tags": ["earlier"]}')) == 403
+        post(gateway, "index", sealed(b'{"packs": []}'))
+        pack = before[next(storage.glob("data/*/*"))]
+        start = len(pack) - 4 - int.from_bytes(pack[-4:], "little")
+        assert post(gateway, "data", pack[:start] + sealed(key.decrypt(pack[start:-4])) + pack[-4:]) == 403
+        assert "already has blob" in gateway.error
+        assert post(gateway, "locks", sealed(b"{}")) == 200
+    with open_gateway(restic, "") as gateway:
+        assert post(gateway, "snapshots", sealed(b'{"tags": [""]}')) == 403, "a restore only reads"
+    assert files_of(storage) == before
+
+
+def test_an_interrupted_upload_is_continued(storage: Path, tmp_path: Path) -> None:
+    restic = open_restic(storage)
+    restic.backup(tmp_path / "source", ["volume"], "w", [])
+    packs = files_of(storage / "data")
+    for path in (*packs, *storage.glob("index/*"), *storage.glob("snapshots/*")):
+        path.unlink()
+    with open_gateway(restic, TAG) as gateway:
+        assert {post(gateway, "data", content) for content in packs.values()} == {200}
+    restic.backup(tmp_path / "source", ["volume"], "w", [])
+    assert sum(map(len, files_of(storage).values())) < 4 << 20
+
+
+def test_other_users_of_the_worker_are_kept_out(storage: Path) -> None:
+    def get(url: str) -> list[int]:
+        url = url.removeprefix("rest:") + "config"
+        return [httpx.get(url, auth=auth, trust_env=False).status_code for auth in (None, ("skiff", "guess"))]
+
+    assert as_worker(storage, get) == [200, 401]
+
+
+def test_a_directory_is_neither_left_by_a_link_nor_filled(
+    storage: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    backend, name = backends.DirectoryBackend(storage), "a" * 64
+    (storage / "data/aa").symlink_to(tmp_path / "source")
+    (storage / "index" / name).symlink_to(tmp_path / "source/volume/random")
+    with pytest.raises(OSError):
+        backend.create("data", name, b"marker")
+    with pytest.raises(OSError):
+        backend.read("index", name, 0, 0)
+    assert os.listdir(tmp_path / "source") == ["volume"]
+    monkeypatch.setattr("os.fstatvfs", lambda _: Mock(f_blocks=1000, f_bavail=49, f_frsize=4096))
+    with pytest.raises(OSError, match="to spare"):
+        backend.create("snapshots", name, b"marker")
+
+
+def test_storage_that_forbids_deletion_fails_an_expiry_in_one_line(append_only: str, tmp_path: Path) -> None:
+    restic = open_restic(append_only)
+    snapshot, _ = restic.backup(tmp_path / "source", ["volume"], "a", [])
+    with pytest.raises(ResticError, match=r"its storage has not deleted a file$"):
+        restic.forget([snapshot])
+    assert not any((tmp_path / "repository/locks").iterdir())
+    restic.read_all(snapshot)
+
+
+@pytest.mark.parametrize(
+    ("location", "endpoint", "region"),
+    [
+        ("s3:http://nas:9000/bucket/worker-a", "http://nas:9000", None),
+        ("s3:s3.amazonaws.com/bucket/worker-a", None, None),
+        ("s3:s3.eu-west-1.amazonaws.com/bucket/worker-a", "https://s3.eu-west-1.amazonaws.com", "eu-west-1"),
+    ],
+)
+def test_s3_locations(location: str, endpoint: str | None, region: str | None) -> None:
+    remote, options = rclone_remotes.translate(location, {})
+    assert remote == ":s3:bucket/worker-a"
+    assert (options.get("RCLONE_S3_ENDPOINT"), options.get("RCLONE_S3_REGION")) == (endpoint, region)

@@ -177,7 +177,6 @@ class KubeletService:
             await self._client.set_config(config)
             log.info("the client certificate was renewed")
 
-        clock_monitor = ClockMonitor(settings.root / "clock-history.json", settings.clock_step_delay)
         tasks: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._events.run,
             self._node_status.run,
@@ -190,7 +189,7 @@ class KubeletService:
             agent.pod_workers.run_housekeeping,
             agent.local_provisioner.run,
             agent.local_provisioner.publish_volumes,
-            lambda: agent.local_provisioner.expire_trash(settings.deleted_volume_retention, clock_monitor),
+            partial(_expire_trash, agent),
             self._host_port_checker.run,
             agent.csi.unstager.run,
             agent.volume_limits.run,
@@ -245,3 +244,9 @@ class KubeletService:
         )
         pod_workers.mirrors_changed = static_pods.mirrors_changed
         return static_pods
+
+
+async def _expire_trash(agent: KubeletAgent) -> None:
+    settings = agent.settings
+    monitor = ClockMonitor(settings.root / "clock-history.json", settings.clock_step_delay)
+    await agent.local_provisioner.expire_trash(settings.deleted_volume_retention, monitor)

@@ -81,7 +81,7 @@ def _with_data(volume: ManifestVolume, saved: VolumeBackup) -> ManifestVolume:
         generation=saved.generation,
         snapshot=saved.snapshot,
         changes=saved.changes,
-        consistency=saved.consistency.value,
+        consistency=volume.consistency if volume.consistency == Consistency.INCONSISTENT else saved.consistency.value,
         defect=saved.defect[:40],
         group=_bounded(saved.group),
         olderCopies=(*volume.olderCopies, *trashed),

@@ -107,13 +107,15 @@ def run(
             ]
     if not has_source:
         raise CommandError("pass a backup file or --repository; `skiff backup list --files` shows the scheduled files")
+    backups = backups or Backups([options.repository] if options.repository else [], report)
     phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
     if options.namespace or options.volumes_only:
         if options.node == settings.require(layout).node_name:
             options = replace(options, node="")
-        phases = OTHER_NODE_PHASES if options.node else NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
+        phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
+        if options.node and restore_source.is_of_this_cluster(layout, backups, options.snapshot):
+            phases = OTHER_NODE_PHASES
     node_file_removal.record_preexisting(layout)
-    backups = backups or Backups([options.repository] if options.repository else [], report)
     context = RestoreContext(layout, options, confirm, report, restore_in_cluster, backups)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))
@@ -449,8 +451,13 @@ def _download_volume(context: RestoreContext, name: str, staging: Path) -> list[
 
 
 def _restore_in_cluster(context: RestoreContext) -> None:
-    if context.cluster_volumes or context.options.node:
+    if context.cluster_volumes:
         context.restore_in_cluster(context)
+
+
+def _restore_other_node(context: RestoreContext) -> None:
+    _select(context)
+    context.restore_in_cluster(context)
 
 
 def _stop_node(context: RestoreContext) -> None:
@@ -562,7 +569,7 @@ NODE_PHASES = (
     Phase("report", _report),
 )
 VOLUMES_ONLY_PHASES = (_FETCH, _CHOOSE_VOLUMES, _DOWNLOAD, _STOP, _APPLY, _IMAGES)
-OTHER_NODE_PHASES = (Phase("select", _select), Phase("cluster-volumes", _restore_in_cluster))
+OTHER_NODE_PHASES = (Phase("cluster-volumes", _restore_other_node),)
 _CHECK_CONFLICTS = Phase("check-conflicts", _check_conflicts)
 NAMESPACE_PHASES = (
     Phase("pause-manifests", _pause_manifests),

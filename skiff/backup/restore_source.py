@@ -11,9 +11,11 @@ from contracts.backup_manifests import Manifest
 from kubelet.volumes.local_path_store import DELETED, TrashedVolume
 from skiff.backup import copy_choice, restore
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind
+from skiff.backup.repository import Backups
 from skiff.backup.restore_context import RestoreContext
 from skiff.errors import CommandError
 from skiff.node.config import node_state
+from skiff.node.config.settings import Layout
 
 
 def select(context: RestoreContext) -> tuple[Manifest, str]:
@@ -22,9 +24,11 @@ def select(context: RestoreContext) -> tuple[Manifest, str]:
     node = options.node or (current.node_name if current else os.uname().nodename.lower())
     manifest = context.backups.find(options.snapshot) if options.snapshot else _default(context, node)
     if options.volumes_only:
-        node = manifest.nodes[0].name if manifest.is_legacy and not options.node else node
+        node = manifest.nodes[0].name if len(manifest.nodes) == 1 and not options.node else node
         if not manifest.node(node).snapshot:
-            raise CommandError(f"backup {manifest.short_id} lacks node {node}; `skiff backup show` lists its nodes")
+            raise CommandError(
+                f"backup {manifest.short_id} lacks node {node}; `skiff backup show` lists those for --node"
+            )
         return manifest, node
     if (
         options.claim and not manifest.datastore_nodes
@@ -65,6 +69,12 @@ def _default(context: RestoreContext, node: str) -> Manifest:
                 f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
             )
     return manifest
+
+
+def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:
+    """Returns False if a restore is from another cluster, whose nodes cannot get their volumes back."""
+    found = [backups.find(snapshot)] if snapshot else backups.list()
+    return any(manifest.clusterId == node_state.load(layout).cluster_id for manifest in found)
 
 
 def use_flag(claim: str, copy: str) -> str:

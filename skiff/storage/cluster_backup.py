@@ -28,6 +28,7 @@ from contracts.storage_operations import (
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
 from skiff.backup import manifests, repository_check
+from skiff.backup.catalog import Consistency
 from skiff.backup.node_backup import PartRequest
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
@@ -289,6 +290,8 @@ def describe_volume(volume: Volume) -> ManifestVolume:
         node=volume.node,
         generation=record.generation,
         chosen=record.chosen,
+        # A node of an earlier version does not know that a held volume may be corrupt.
+        consistency=(Consistency.INCONSISTENT if record.repair else Consistency.UNKNOWN).value,
         olderCopies=(replica.name,) if replica else (),
     )
 

@@ -135,9 +135,8 @@ class Site:
         join(self.a, self.worker)
         for node in hosts[:3]:
             deploy(self.a, node, POSTGRES if node is self.b else SQLITE)
-            node.environment["RESTIC_PASSWORD"] = (
-                worker_passwords.derive("main", "c") if node is self.worker else "main"
-            )
+        for host in (self.a, self.b, self.spare):
+            host.environment["RESTIC_PASSWORD"] = "main"
         for node in hosts[:3]:
             shell(self.a, "ls /tmp/ready", node.name)
 
@@ -145,18 +144,16 @@ class Site:
         kubectl(self.a, "annotate", "-n", node.name, "pod/app-0", "--overwrite", f"backup.skiff.dev/{annotation}")
 
     def round_trip(self, node: Host, location: str, after_restore: str = "") -> tuple[str, str]:
-        """Backs up a node and restores its volume on the spare host. Returns its mark, and how it is corrupt."""
+        """Backs up, and restores a node's volume on the spare host. Returns its mark, and how it is corrupt."""
         with cpu_contention():
-            backup = node.skiff(
-                "backup", "create", f"--repository={location}", check=False
-            )  # 3 until all nodes have a backup
+            coordinator = self.a if node is self.worker else node
+            backup = coordinator.skiff("backup", "create", f"--repository={location}", check=False, timeout=900)
         written = re.search(r"backup (\w+) is in", backup.stdout + backup.stderr)
         assert written, backup
         layout = Layout.of(self.spare.directory)
         shutil.rmtree(layout.state, ignore_errors=True)
         settings.save(layout.settings, ClusterSettings(node_name="spare", node_ip=self.spare.address, pods=False))
-        self.spare.environment = node.environment
-        flags = f"--repository={location}", f"--snapshot={written[1]}", "--volumes-only"
+        flags = f"--repository={location}", f"--snapshot={written[1]}", "--volumes-only", f"--node={node.name}"
         restore = self.spare.skiff("restore", *flags, check=False)
         mark = re.search(r"restoring PVC \S+ \((\w+).*\)", restore.stdout + restore.stderr)
         assert mark, restore

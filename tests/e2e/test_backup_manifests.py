@@ -67,7 +67,7 @@ class Lab:
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Lab]:
-    with lan_hosts("10.89.88", "a", "w", "s3", "spare") as (a, worker, server, spare):
+    with lan_hosts("10.89.61", "a", "w", "s3", "spare") as (a, worker, server, spare):
         keys = {"AWS_ACCESS_KEY_ID": "test-key", "AWS_SECRET_ACCESS_KEY": SECRET, "NO_PROXY": server.address}
         with pytest.MonkeyPatch.context() as patch:
             for name, value in keys.items():

@@ -4,13 +4,14 @@ The tests share the cluster, and run in order.
 """
 
 import json
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
 
 import pytest
 
-from skiff.backup import schedules, worker_passwords
+from skiff.backup import credentials, worker_passwords
 from skiff.node.config.settings import Layout
 from skiff.storage.cluster import Volume
 from tests.e2e.test_disaster_recovery import deploy_movable, join, kubectl, repository_flags, shell, skiff
@@ -37,6 +38,10 @@ def hosts() -> Iterator[list[Host]]:
 def volume(host: Host, claim: str) -> Volume:
     volumes = map(Volume, json.loads(kubectl(host, "get", "pv", "-ojson"))["items"])
     return next(volume for volume in volumes if str(volume.claim) == claim)
+
+
+def listed(host: Host) -> list[str]:
+    return re.findall(r"(?m)^[0-9a-f]{12}", skiff(host, "backup", "list"))
 
 
 def wait_for_backup(host: Host, node: str) -> None:
@@ -69,25 +74,30 @@ def test_one_key_of_config_yaml_also_covers_nodes_that_join_later(hosts: list[Ho
 
 
 def test_a_change_of_the_schedule_keeps_its_other_settings_and_all_backups(hosts: list[Host]) -> None:
-    a, b, worker, _ = hosts
-    repository = a.directory.with_name("repository")
-    before = set(repository.rglob("snapshots/*"))
-    skiff(a, "backup", "schedule", "set", "--keep-monthly=12", "--no-share-storage-credentials")
+    a, b, _, _ = hosts
+    skiff(b, "backup", "schedule", "run")
+    before = listed(a)
+    skiff(a, "backup", "schedule", "set", "--keep-monthly=12")
     assert "24h0m0s -> 18h0m0s" in skiff(b, "backup", "schedule", "set", "--every=18h")
     assert "would undo it" in skiff(a, "backup", "schedule", "set", "--keep=30", code=1)
-    assert "node c" in skiff(b, "backup", "schedule", "set", "--keep=1", code=1)
-    for node in (a, b, worker):
-        stored = schedules.load(Layout.of(node.directory))
-        assert stored is not None
-        assert (stored.every_seconds, stored.keep, stored.keep_monthly) == (18 * 3600, 5, 12)
-        assert not stored.share_storage_credentials
+    assert before[0] in skiff(b, "backup", "schedule", "set", "--keep=1", code=1)
+    for node in (a, b):
+        stored = credentials.load(Layout.of(node.directory))["default"].spec
+        assert (stored.intervalSeconds, stored.keep, stored.keepMonthly) == (18 * 3600, 5, 12)
 
     kubectl(a, "patch", "clusterbackupschedule/default", "--type=merge", '--patch={"spec": {"keep": 1}}')
-    skiff(a, "backup", "create")
-    assert before < set(repository.rglob("snapshots/*"))
+    skiff(a, "backup", "schedule", "run")
+    assert listed(a)[:-1] == before
     assert "backup retention" in a.skiff("status", "--timeout=120s", check=False).stdout
-    skiff(a, "backup", "schedule", "set", "--keep=5")
-    assert "backup retention" not in skiff(b, "backup", "schedule", "show")
+    skiff(a, "backup", "schedule", "set", "--keep=5", "--verify-every=24h")
+    words = (
+        "get",
+        "clusterbackups",
+        "-lstorage.skiff.dev/automatic",
+        "-ojsonpath={.items[?(@.spec.verify)].status.phase}",
+    )
+    eventually(lambda: kubectl(a, *words) == b"Succeeded", "a scheduled verification", seconds=400, pause=3)
+    assert "backup retention" not in b.skiff("status", "--timeout=120s", check=False).stdout
 
 
 def test_a_pvc_is_restored_in_place_and_under_another_name(hosts: list[Host]) -> None:
@@ -121,13 +131,12 @@ def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[
     a, _, worker, _ = hosts
     skiff(a, "backup", "schedule", "set", *repository_flags(a, a.directory.with_name("repository")), "--every=12h")
     skiff(a, "backup", "create")
-    listed = skiff(a, "backup", "list", *repository_flags(a, a.directory.with_name("repository")))
-    assert any(line.split()[3:5] == ["c", "no"] and "c/data-app-0(" in line for line in listed.splitlines())
+    assert "c/data-app-0(consistent" in skiff(a, "backup", "list").splitlines()[-1]
     skipped = skiff(a, "restore", "--namespace=c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
     assert "PVC skipped/data-app-0 is on hold" in skipped
     kubectl(a, "delete", "namespace", "skipped")
     shutil.rmtree(a.directory.with_name("repository") / "worker-c")
-    assert "node c: its earlier backups are gone" in skiff(a, "backup", "create", code=3)
+    assert "the repository of node c has lost data" in skiff(a, "backup", "create", code=3)
     skiff(a, "backup", "create")
     worker.lose_power()
     assert "PVC c/data-app-0 on node c is not backed up" in skiff(a, "backup", "create", code=3)
@@ -142,11 +151,11 @@ def test_a_new_host_continues_the_schedule_only_after_one_command(hosts: list[Ho
     repository = a.directory.with_name("repository")
     flags = repository_flags(a, repository)
     skiff(a, "backup", "create")
-    snapshot = [line.split()[0] for line in skiff(a, "backup", "list", *flags).splitlines() if " b " in line][-1]
     for host in (a, b):
         host.lose_power()
     before = sorted(repository.rglob("snapshots/*"))
-    skiff(spare, "restore", *flags, f"--snapshot={snapshot}")
+    assert "pass --node" in skiff(spare, "restore", *flags, code=1)
+    skiff(spare, "restore", *flags, "--node=b")
     skiff(spare, "up", "--no-kubeconfig", spare.cgroup_flag)
     assert shell(spare, "cat /data/file", "b") == "newer"
     assert "suspended" in skiff(spare, "backup", "create", code=1)
@@ -157,4 +166,4 @@ def test_a_new_host_continues_the_schedule_only_after_one_command(hosts: list[Ho
     skiff(spare, "node", "remove", "a")
     skiff(spare, "backup", "create")
     skiff(spare, "backup", "schedule", "off")
-    assert schedules.load(Layout.of(spare.directory)) is None
+    assert not credentials.load(Layout.of(spare.directory))

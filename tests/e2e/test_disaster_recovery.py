@@ -151,19 +151,21 @@ def test_postgresql_moves_to_another_host_through_s3(
     old.environment["GOOGLE_API_KEY"] = "unrelated"
     skiff(old, "backup", "schedule", "set", *repository, "--every=24h", "--keep=1")
     assert "the last 1 are kept" in skiff(old, "backup", "schedule", "set", "--every=12h")
-    assert "GOOGLE_API_KEY" not in (old.directory / "backup-repository.json").read_text()
+    assert "GOOGLE_API_KEY" not in (old.directory / "backup-credentials.json").read_text()
     with monkeypatch.context() as patch:
         patch.delenv("AWS_SECRET_ACCESS_KEY")  # as for the supervisor after a boot
-        added = re.findall(r"([\d.]+) MB are new", skiff(old, "backup", "create"))
+        added = re.findall(r"([\d.]+) MB are new", skiff(old, "backup", "schedule", "run"))
     assert 0 < sum(map(float, added)) < 100, "the second backup is incremental"
     skiff(old, "delete", "--yes")
     assert not old.directory.exists()
 
     (new.directory / "lost+found").mkdir(parents=True)
-    marks = re.findall(r"default/data-app-0\((\w+)", skiff(new, "backup", "list", *repository))
+    listed = skiff(new, "backup", "list", *repository)
+    marks = re.findall(r"default/data-app-0\((\w+)", listed)
     assert len(marks) == 1 or marks == ["consistent", "hooks"], "only a better backup outlives --keep"
     assert "wrong password" in skiff(new, "restore", repository[0], f"--password-file={__file__}", code=1)
-    skiff(new, "restore", *repository, code=0 if marks[-1] == "consistent" else 3)
+    choice = [f"--snapshot={listed.splitlines()[-1].split()[0]}"] if len(marks) > 1 else []
+    skiff(new, "restore", *repository, *choice, code=0 if marks[-1] == "consistent" else 3)
     skiff(new, "up", "--no-kubeconfig")
     if marks[-1] != "consistent":
         skiff(new, "volumes", "release", "default/data-app-0")
@@ -203,14 +205,8 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     join(first, worker)
     deploy(first, second)
     deploy(first, worker)
-    skiff(second, "backup", "create", *repository, code=3)
-    assert "PVC d/data-app-0 on node d has no current backup" in skiff(first, "backup", "create", *repository, code=3)
-    assert "worker-password d" in skiff(worker, "backup", "create", *repository, code=1)
-    password = first.directory.parent / "worker-password"
-    password.write_text(first.run(SKIFF, "backup", "worker-password", "d", repository[1]).stdout)
-    as_worker = repository[0], f"--password-file={password}"
-    skiff(worker, "backup", "create", *as_worker)
-    skiff(first, "backup", "create", *repository)
+    assert "control-plane node" in skiff(worker, "backup", "create", *repository, code=1)
+    skiff(second, "backup", "create", *repository)
     kubectl(first, "create", "configmap", "later")
     for host in (second, worker):
         shell(first, "echo later | tee /data/file", host.name)
@@ -226,9 +222,9 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     assert b"later" not in kubectl(third, "get", "configmaps")
     assert [shell(first, "cat /data/file", host.name) for host in (second, worker)] == ["later", "later"]
 
-    skiff(worker, "restore", *as_worker, "--yes", code=1)
-    skiff(worker, "restore", *as_worker, "--overwrite-volumes")
-    skiff(worker, "up")
+    assert "--node d" in skiff(worker, "restore", *repository, code=1)
+    skiff(first, "restore", *repository, "--volumes-only", "--node=d", "--yes", code=1)
+    skiff(first, "restore", *repository, "--volumes-only", "--node=d", "--overwrite-volumes")
     assert shell(first, "cat /data/file", worker.name) == "saved"
 
 
@@ -283,7 +279,7 @@ def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list
     skiff(host, "backup", "write-scheduled-file")
     deploy(host, host)
     skiff(host, "backup", "write-scheduled-file")
-    empty, good = (line.split() for line in skiff(host, "backup", "list").splitlines()[-2:])
+    empty, good = (line.split() for line in skiff(host, "backup", "list", "--files").splitlines()[-2:])
     assert (empty[-1], good[-1]) == ("empty", "-")
 
     kubectl(host, "delete", "namespace", "a")

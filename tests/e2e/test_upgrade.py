@@ -145,6 +145,6 @@ def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore
     earlier.skiff("upgrade", timeout=600)
     spec = kubectl.json("get", "clusterbackupschedule/default")["spec"]
     assert (spec["repository"], spec["intervalSeconds"], spec["keep"]) == (str(repository), 6 * 3600, 3)
-    eventually(lambda: "Succeeded" in kubectl("get", "clusterbackups").stdout, "the next backup", seconds=300, pause=3)
+    eventually(lambda: kubectl.json("get", "backupmanifests")["items"], "the next backup", seconds=300, pause=3)
     earlier.skiff("restore", "--pvc=default/data-app-0", f"--snapshot={snapshot}", "--overwrite-volumes")
     assert shell(earlier, "cat /data/file") == "saved"

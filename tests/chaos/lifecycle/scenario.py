@@ -471,7 +471,7 @@ class Scenario:
         if not launcher and (lost := node.host.system.lost_mounts()):
             self.violations.append(f"skiff has unmounted the administrator's disks at {', '.join(lost)}")
         if tuple(command) == ("backup", "create", *REPOSITORY) and result.code == 3 and len(self._nodes) > 1:
-            result = Result(0, result.stdout, result.stderr)  # complete but for the other nodes' volumes
+            result = Result(0, result.stdout, result.stderr)  # another node may be down
         if result.code == 0:
             self._durations[key] = seconds
             if command[0] == "up" and node.has_restored_keys:
@@ -531,8 +531,8 @@ class Scenario:
         elif "join" in named and not single and command[0] == "up":
             self._join(node, self._attempt if node.destroyed else None)
             return ()
-        elif good := re.search(r"for the last good one, [^;]*`--snapshot (\w+)`", error):
-            return (*command, f"--snapshot={good[1]}")
+        elif good := re.search(r"--use (\S+)  backup \w+ of \S+Z,", error):  # one without a flaw
+            return (*command, f"--use={good[1]}")
         elif "--force" in error and command[0] == "node":
             return (*command, "--force")
         elif "down" in named and command[0] != "down":

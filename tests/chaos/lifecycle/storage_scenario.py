@@ -166,7 +166,7 @@ class StorageScenario(Scenario):
         """After an interrupted backup, the newest one must restore, and be no older than the last that succeeded."""
         since = self._back_up_cluster(node)
         if self._step.phase:
-            self._disrupt(node, "backup", "create")
+            self._disrupt(node, "backup", "schedule", "run")
             self._verify()
             self._restore_claim(node, since)
 
@@ -199,13 +199,14 @@ class StorageScenario(Scenario):
         self._restore_claim(node, since)
 
     def lose_nas(self, node: Node) -> None:
-        """The repository's mount vanishes from the application's host, and then from the coordinator's."""
-        if not self._is_scheduled:
-            self._back_up_cluster(node)
+        """The repository's mount vanishes from the application's host, which needs none, and from the coordinator."""
         for host in (self._source_and_destination()[0].host, node.host):
             host.run("umount", NAS)
-            self._expect_failure(node, ("backup", "create"), f"{host.name}.*{NAS}")
-            self._expect_failure(node, ("status", "--timeout=120s"), f"last attempt.*{host.name}")
+            if host is node.host:
+                self._expect_failure(node, ("backup", "create"), NAS)
+                self._expect_failure(node, ("status", "--timeout=120s"), f"last attempt.*{NAS}")
+            else:
+                self._back_up_cluster(node)
             if any(host.path(NAS).iterdir()):
                 raise ViolationError(f"a backup has written below the missing mount of {host.name}")
             host.mount_nas()
@@ -219,7 +220,7 @@ class StorageScenario(Scenario):
         with node.host.spare() as host:
             (host.system.logs / "password").write_text(PASSWORD)
             copy = RestoredCopy(host, node.skiff, self._api)
-            copy.restore(*SHARED_REPOSITORY)
+            copy.restore(*SHARED_REPOSITORY, f"--node={node.host.name}")
             copy.start()
             self._api.request(host, BACKUPS, method="DELETE")
             host.run_killable(node.skiff, "backup", "create")
@@ -256,7 +257,9 @@ class StorageScenario(Scenario):
         chosen = ledger.now()
 
         def accept_loss(result: Result) -> None:
-            if not (reported := re.search(rf"{CLAIM}.* from its \w+ of (\S+),", result.stdout)):
+            if not (
+                reported := re.search(rf"{CLAIM}.* from (?:the replica on node|backup) \S+ of (\S+Z)", result.stdout)
+            ):
                 raise ViolationError(f"the failover offers no copy: {result.stdout}{result.stderr}")
             self._ledger.losses.append(AcceptedLoss(ledger.from_epoch(timestamps.parse(reported[1])), chosen))
 
@@ -287,7 +290,9 @@ class StorageScenario(Scenario):
     def _back_up_cluster(self, node: Node) -> float:
         """Returns a time before which the backup has all writes."""
         started = ledger.now()
-        flags = ("create",) if self._is_scheduled else ("schedule", "set", *SHARED_REPOSITORY, "--keep=2", "--yes")
+        flags = (
+            ("schedule", "run") if self._is_scheduled else ("schedule", "set", *SHARED_REPOSITORY, "--keep=2", "--yes")
+        )
         self._succeed(node, "backup", *flags)
         self._is_scheduled = True
         self._wait("the backup to end", self._unfinished)

@@ -44,6 +44,7 @@ EXAMPLES = {
     "standard-paths": "--no-standard-paths",
     "standard-containerd-socket": "--standard-containerd-socket",
     "volumes-dir": "--volumes-dir={}/volumes",
+    "clock-step-delay": "--clock-step-delay=2h",
     "pool-size": "--pool-size=2Gi",
     "pool-file": "--pool-file={}/other.img",
     "registry-mirror": "--registry-mirror=docker.io=https://ada:tulip@mirror.example",

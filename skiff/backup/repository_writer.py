@@ -146,7 +146,13 @@ class RepositoryWriter:
         """Removes backups, and stops missing `vanished` ones. Returns the errors of what could not be removed."""
         if busy := set(circumstances.busy_nodes) & {node.name for manifest in doomed for node in manifest.nodes}:
             raise CommandError(f"node {min(busy)} is still being backed up; see `kubectl get clusterbackups`")
-        self._write(self._next_record(circumstances), {*vanished, *(manifest.id for manifest in doomed)})
+        record, removed = self._next_record(circumstances), {*vanished, *(manifest.id for manifest in doomed)}
+        try:
+            self._write(record, removed)
+        except CommandError:  # full storage has no room for the record until then
+            last = self.repository.catalog.last(self.cluster_id).sequence
+            self._remove([manifest for manifest in doomed if manifest.sequence != last], None, circumstances)
+            self._write(record, removed)
         return self._remove(doomed, None, circumstances) if doomed else []
 
     def confirm_retention(self, name: str, policy: RetentionPolicy, circumstances: Circumstances) -> None:

@@ -303,6 +303,8 @@ def _choose_volumes(context: RestoreContext) -> None:
         names = []
     names = [name for name in names if name not in in_cluster and source.volumes[name] not in options.skip_volumes]
     existing = [name for name in names if _is_present(context, context.volumes_directory / name)]
+    if options.overwrite is False and (kept := options.copies.keys() & {source.volumes[name] for name in existing}):
+        raise CommandError(f"--use: PVC {min(kept)} has data, which --keep-volumes keeps; omit one flag")
     names = _choose_copies(context, [name for name in names if name not in existing or options.overwrite is not False])
     existing = [name for name in existing if name in names]
     store = LocalPathVolumeStore(context.volumes_directory)

@@ -107,7 +107,9 @@ def _stage_generation(copies: VolumeCopies, backup: NodeBackup, staging: Path, r
     if state.generation != generation:
         state = replace(state, generation=generation, origin="", proof="")
     if not os.path.lexists(copies.live):  # nobody has chosen the backup over a replica, which may be newer
-        state = replace(state, lostPeriod=(backup.time, SystemClock().now()))
+        now = SystemClock().now()
+        since = backup.time if backup.time <= now else 0.0  # its clock may have been fast
+        state = replace(state, lostPeriod=(since, now))
     if state == copies.state():
         return []
     make_directories(copies.directory.parent, 0o700)

@@ -104,6 +104,8 @@ def _choose(context: RestoreContext, target: _Target) -> Choice | None:
         raise NoCopyError("its node has no data, and a backup file has no volumes; use a --repository")
     requested = options.copies.get(str(target.volume.claim)) or options.requested_copy(target.claim)
     if present and options.overwrite is False:
+        if requested != present.name and not target.saved.claims.isdisjoint(options.copies):
+            raise CommandError(f"--use: PVC {target.volume.claim} has data, which --keep-volumes keeps; omit one flag")
         if target.is_renamed:
             return None
         requested = present.name

@@ -42,6 +42,8 @@ from skiff.storage.volume_backups import recorded_replica
 CONCURRENT_NODES = 4
 #: The manifest waits for a node for half of the schedule's interval, and at most this long.
 MAX_WAIT_SECONDS = 1800.0
+#: How long it waits for a node that is late with another backup.
+BUSY_SECONDS = 300.0
 POLL_SECONDS = 2.0
 #: Each waits for restic. Those of late nodes must not use up the pool.
 MAX_THREADS = 256
@@ -212,8 +214,14 @@ class _Backup:
         await self._commit(started)
 
     async def _write_part(self, part: Part, node: Obj | None, in_main: set[str]) -> None:
-        while part.node in await self._busy_nodes():
+        for attempt in range(int(BUSY_SECONDS / POLL_SECONDS)):
+            if part.node not in await self._busy_nodes():
+                break
+            if not attempt:
+                self._operation.report(f"waiting for node {part.node}, which is still busy with another backup")
             await self._cluster.clock.sleep(POLL_SECONDS)
+        else:
+            return
         async with AsyncExitStack() as slot:
             with suppress(TimeoutError):  # the nodes before it may stall
                 async with asyncio.timeout(self._wait_seconds / 2):

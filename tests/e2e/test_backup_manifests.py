@@ -27,7 +27,7 @@ CHECKSUM = "cat /data/file /data/random 2>/dev/null | sha256sum"
 WAITING_HOOK = "backup.skiff.dev/pre-hook=touch /data/waiting; while [ -e /data/waiting ]; do sleep 1; done"
 FAST_CLOCK = """import runpy, time
 real = time.time
-time.time = lambda: real() + 400 * 86400
+time.time = lambda: real() + 20 * 3600
 runpy.run_module("skiff", run_name="__main__")"""
 on_both = pytest.mark.parametrize("schedule", ["nas", "offsite"])
 

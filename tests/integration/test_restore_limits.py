@@ -15,6 +15,7 @@ from skiff.__main__ import root
 from skiff.backup import inventory, rehearsal
 from skiff.backup.catalog import IMAGES, NodeBackup, VolumeBackup
 from skiff.backup.disk_reserve import NoSpaceError
+from skiff.backup.repository import Backups
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.node.config import node_state
 from skiff.node.sandbox import volume_access
@@ -73,9 +74,9 @@ def test_a_restore_through_the_coordinator(tmp_path: Path, host: StorageHost, co
 def test_a_restore_with_the_workers_password(
     tmp_path: Path, host: StorageHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    forge(tmp_path, *LARGE)
+    [backup] = Backups([forge(tmp_path, *LARGE)[0]], print).list()
     monkeypatch.setattr(inventory, "call_api", lambda *_: [])
-    flags = f"--state-dir={host.layout.state}", f"--repository={tmp_path}/repository"
+    flags = f"--state-dir={host.layout.state}", f"--repository={tmp_path}/repository", f"--snapshot={backup.id}"
     done = CliRunner().invoke(root, ["restore", "--volumes-only", *flags], env={"RESTIC_PASSWORD": PASSWORD})
     assert (done.exit_code, "is getting too full" in done.output) == (3, True), done.output
     assert is_clean(host)
@@ -83,8 +84,10 @@ def test_a_restore_with_the_workers_password(
 
 def test_a_verification(tmp_path: Path, host: StorageHost) -> None:
     access, _ = forge(tmp_path, *LARGE)
-    _, attempt = rehearsal.verify(host.layout, access, "", None, print)
-    assert "is getting too full" in " ".join(attempt.warnings)
+    backups, lines = Backups([access], print), list[str]()
+    result = rehearsal.verify(host.layout, backups, backups.list()[0].id, None, lines.append)
+    assert "is getting too full" in " ".join(lines)
+    assert (result.problems, result.verified) == ([], {"pvc-1"})
     assert is_clean(host)
 
 

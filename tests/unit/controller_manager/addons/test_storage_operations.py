@@ -19,6 +19,7 @@ from tests.unit.controller_manager.caches import NOW, VIEWS, Caches, condition, 
 from tests.unit.skiff.backup.fakes import persistent_volume
 
 LIVE = DiskReport(isLive=True)
+DEFAULT: Obj = {"schedule": "default"}
 OPTED_IN = {REPLICATE: "true"}
 TAINT = {"key": api.OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
 
@@ -210,9 +211,13 @@ def test_new_nodes_are_backed_up_at_once_and_failed_ones_again() -> None:
     spec = {"repository": "/nas", "intervalSeconds": 1000, "keep": 1}
     harness.put(api.SCHEDULES, {"metadata": {"name": api.SCHEDULE_NAME}, "spec": spec})
     harness.finish(CLUSTER, 0, "Incomplete", nodes=[{"name": "a", "snapshot": "1"}, {"name": "b"}])
-    assert harness.created(CLUSTER) == [{"nodes": ["c"]}]
+    assert harness.created(CLUSTER) == [DEFAULT | {"nodes": ["c"]}]
     harness.finish(CLUSTER, 1, "Succeeded", nodes=[{"name": "c", "snapshot": "2"}])
-    assert [harness.created(CLUSTER, after) for after in (100, 101, 1000)] == [[], [{"nodes": ["b"]}], [{}]]
+    assert [harness.created(CLUSTER, after) for after in (100, 101, 1000)] == [
+        [],
+        [DEFAULT | {"nodes": ["b"]}],
+        [DEFAULT],
+    ]
     harness.settings({"suspended": "true"})
     assert not harness.created(CLUSTER, 1000)
 
@@ -237,7 +242,7 @@ def test_a_node_that_missed_its_backup_gets_it_when_it_returns() -> None:
     metadata = {"name": api.SCHEDULE_NAME, "creationTimestamp": timestamps.format(0)}
     harness.put(api.SCHEDULES, {"metadata": metadata, "spec": {"repository": "/", "intervalSeconds": 9000, "keep": 1}})
     harness.finish(CLUSTER, -100, "Incomplete", nodes=[{"name": name, "snapshot": name.strip("b")} for name in "abc"])
-    assert harness.created(CLUSTER) == [{"nodes": ["b"]}]
+    assert harness.created(CLUSTER) == [DEFAULT | {"nodes": ["b"]}]
 
 
 def test_a_transfer_names_the_generation_that_it_was_planned_for() -> None:
@@ -278,3 +283,59 @@ def test_a_restored_copy_does_not_overwrite_a_newer_replica() -> None:
     harness.node("a", DiskReport(isLive=True, lostPeriod=(2, 9)))
     harness.node("b", DiskReport(copies=("replica.0.1000", "replica.0.5000")))
     assert (harness.record().hold, harness.created()) == (Hold.CONFLICT, [])
+
+
+SAVED: Obj = {"backup": "1", "nodes": [{"name": name, "snapshot": "1"} for name in "abc"]}
+
+
+def scheduled(**spec: Any) -> Harness:
+    harness = Harness()
+    harness.put(api.SCHEDULES, {"metadata": {"name": "default"}, "spec": {"repository": "/nas", "keep": 1, **spec}})
+    return harness
+
+
+def test_each_schedule_has_its_own_times_and_a_manual_backup_shifts_none() -> None:
+    harness = scheduled(intervalSeconds=1000)
+    harness.finish(CLUSTER, 0, "Succeeded", **SAVED)
+    harness.put(api.SCHEDULES, {"metadata": {"name": "far"}, "spec": {"repository": "/far", "keep": 1}})
+    assert harness.created(CLUSTER, 1) == [{"schedule": "far"}]
+    harness.finish(CLUSTER, 1, "Running")
+    metadata = {"name": "manual", "creationTimestamp": timestamps.format(NOW + 900)}
+    harness.put(api.BACKUPS, {"metadata": metadata, "spec": {}, "status": {"phase": "Succeeded", **SAVED}})
+    assert [harness.created(CLUSTER, after) for after in (999, 1000)] == [[], [DEFAULT]]
+
+
+@pytest.mark.parametrize(
+    ("spec", "due"),
+    [
+        ({"cron": "30 3 * * *"}, 3.5 * 3600),
+        ({"cron": "30 3 * * *", "timeZone": "Asia/Tokyo"}, 18.5 * 3600),
+        ({"cron": "* * * * *"}, 300),
+        ({"cron": "invalid"}, 86_400),
+        ({"cron": "30 3 * * *", "timeZone": "../invalid"}, 86_400),
+    ],
+)
+def test_a_cron_expression(spec: Obj, due: float) -> None:
+    harness, midnight = scheduled(**spec), -NOW % 86_400
+    harness.finish(CLUSTER, midnight, "Succeeded", **SAVED)
+    assert [harness.created(CLUSTER, midnight + due + late) for late in (-1, 0, 1e6)] == [[], [DEFAULT], [DEFAULT]]
+
+
+@pytest.mark.parametrize(("phase", "due"), [("Succeeded", 5001), ("Failed", 501)])
+def test_verifications_follow_the_first_backup_and_repeat(phase: str, due: int) -> None:
+    harness = scheduled(verifyIntervalSeconds=5000)
+    harness.finish(CLUSTER, 0, "Succeeded", **SAVED)
+    harness.finish(CLUSTER, 1, phase)
+    assert [harness.created(CLUSTER, after) for after in (due - 1, due)] == [[], [DEFAULT | {"verify": True}]]
+
+
+def test_a_late_node_is_not_retried_and_delays_no_backup() -> None:
+    harness = scheduled(intervalSeconds=1000)
+    harness.finish(CLUSTER, 0, "Running", backup="1", nodes=SAVED["nodes"][:2], lateNodes=["c"])
+    assert [harness.created(CLUSTER, after) for after in (999, 1000)] == [[], [DEFAULT]]
+
+
+def test_a_backup_from_the_future_delays_none() -> None:
+    harness = scheduled(intervalSeconds=1000)
+    harness.finish(CLUSTER, 1e7, "Succeeded", **SAVED)
+    assert harness.created(CLUSTER) == [DEFAULT]

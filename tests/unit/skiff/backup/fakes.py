@@ -1,7 +1,10 @@
 """A node with real volume directories, whose repository and API are in memory."""
 
 import asyncio
+import itertools
+from collections import defaultdict
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -9,15 +12,26 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery import Obj
+from contracts.backup_manifests import Manifest, ManifestNode, ManifestVolume
 from contracts.local_path_volumes import PROVISIONER, node_affinity_for
-from contracts.volumes import PROVISIONED_BY
+from contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
-from skiff.backup import archive, catalog, datastore, file_move_journal, inventory, node_backup, restore_phases
+from skiff.backup import (
+    catalog,
+    node_backup,
+    rehearsal,
+    repository,
+    restore_phases,
+    worker_passwords,
+)
 from skiff.backup.capture import pause, scan
-from skiff.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.restic_output import Damage
-from skiff.node.config import node_state, settings
-from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.storage import claim_restore, node_parts, schedule_update
+from skiff.storage.agent import receiver
+from skiff.storage.agent.backups import NodeBackups
+from skiff.storage.relay import backends
+from tests.unit.skiff.backup.local_cluster import LocalCluster
 
 
 class FakeRestic:
@@ -25,6 +39,8 @@ class FakeRestic:
 
     access = RepositoryAccess("rest:repository", "password")
     restores_holes = True
+    cache = None
+    _numbers = itertools.count(1)
     restore: Any = Restic.restore
 
     def __init__(self) -> None:
@@ -42,12 +58,19 @@ class FakeRestic:
         return list(self.listing)
 
     def backup(
-        self, directory: Path, names: Sequence[str], host: str, tags: Sequence[str], parent: str = "", *_: object
+        self,
+        directory: Path,
+        names: Sequence[str],
+        host: str,
+        tags: Sequence[str],
+        parent: str = "",
+        *_: object,
+        **__: object,
     ) -> tuple[str, str]:
         found = [path for name in names for path in (directory / name, *sorted((directory / name).rglob("*")))]
         files = {f"/{path.relative_to(directory)}": None if path.is_dir() else path.read_bytes() for path in found}
         self.after_upload(names[0])
-        identifier = f"{len(self.files) + 1:08x}"
+        identifier = f"{next(self._numbers):08x}"
         self.files[identifier] = {path: data for path, data in files.items() if path not in self.errors}
         self.listing.append({"id": identifier, "hostname": host, "tags": tags, "parent": parent})
         return identifier, "".join(self.errors.get(path, "") for path in files)
@@ -102,44 +125,63 @@ def shop_pod(*claims: str, annotations: Obj | None = None) -> Obj:
     }
 
 
-class FakeNode:
+def manifest(sequence: int, *volumes: ManifestVolume, defects: Sequence[str] = (), **fields: Any) -> Manifest:
+    """Returns a backup of the control-plane node "a", with the ID bbbbSEQUENCE."""
+    nodes = (ManifestNode(name="a", snapshot="d", datastore=True, defects=tuple(defects)),)
+    defaults: Obj = {"id": f"bbbb{sequence}", "time": sequence, "cycle": sequence, "clusterId": "ours", "nodes": nodes}
+    return Manifest(sequence=sequence, volumes=volumes, **defaults | fields)
+
+
+def saved_volume(name: str = "pvc-1", **fields: Any) -> ManifestVolume:
+    defaults: Obj = {"claim": f"shop/{name}", "node": "a", "snapshot": "2", "consistency": "consistent"}
+    return ManifestVolume(name=name, uid=name, claimUid=name, **defaults | fields)
+
+
+class FakeNode(LocalCluster):
     """The control-plane node "a". Each of its volumes has a `file` that says "saved"."""
 
-    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.layout = Layout.of(directory)
-        self.config = ClusterSettings(node_name="a", node_ip="127.0.0.1", pods=False)
+    def __init__(
+        self, directory: Path, monkeypatch: pytest.MonkeyPatch, access: RepositoryAccess = FakeRestic.access
+    ) -> None:
+        monkeypatch.setattr("os.fsync", lambda _: None)
+        super().__init__(directory, monkeypatch, access)
         self.store = LocalPathVolumeStore(self.layout.default_volumes)
-        self.restic: Any = FakeRestic()
+        self.repositories: dict[str, Any] = defaultdict(FakeRestic)
+        self.opened: list[RepositoryAccess] = []
+        self.restic = self._open(access)
         self.claims = {"pvc-1": "shop/data", "pvc-2": "shop/log", "pvc-3": "wiki/pages"}
-        self.volumes = [persistent_volume(name, claim, "a") for name, claim in self.claims.items()]
-        self.pods: list[Obj] = []
-        self.nodes: list[Obj] = [{"metadata": {"name": name}} for name in "ab"]
         writers = pause.Writers
         monkeypatch.setattr(pause, "Writers", lambda socket, _: writers(socket, []))
         monkeypatch.setattr(scan.RacyWindow, "covers", lambda *_: False)  # as if all files were old
-        monkeypatch.setattr("os.fsync", lambda _: None)
-        monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
-        monkeypatch.setattr(inventory, "call_api", lambda _config, _layout, request: asyncio.run(request(self)))
-        monkeypatch.setattr(datastore, "save", self._save_datastore)
-        monkeypatch.setattr(restore_phases, "Restic", lambda *_, **__: self.restic)
-        monkeypatch.setattr(RepositoryAccess, "for_worker", Mock(side_effect=ResticError("it has no repository")))
-        settings.save(self.layout.settings, self.config)
-        node_state.update(self.layout, cluster_id="ours")
+        for module in (restore_phases, repository, rehearsal, schedule_update, claim_restore, receiver):
+            monkeypatch.setattr(module, "Restic", self._open)
+        for module in (node_parts, claim_restore):
+            monkeypatch.setattr(module, "relay", lambda *_: nullcontext())
+        monkeypatch.setattr(NodeBackups, "_restic", lambda _, to, is_relayed: nullcontext(self.repositories[str(to)]))
+        monkeypatch.setattr(receiver, "sync_filesystem", lambda _: None)
+        monkeypatch.setattr(backends, "lacks_rclone", lambda _: False)
+        monkeypatch.setattr(worker_passwords, "derive", lambda _, node: f"skiff-worker:{node}:{'0' * 64}")
         for name, claim in self.claims.items():
-            (self.store.directory / name).mkdir(parents=True)
-            namespace, _, claim_name = claim.partition("/")
-            self.store.record_claim(name, ClaimRecord(namespace, claim_name))
-        self.write("saved")
+            self.add_volume(name, claim, "a")
+        self.set_schedule(keep=9)
 
-    def _save_datastore(self, _config: object, _layout: object, file: Path, _report: object) -> archive.BackupSummary:
-        file.write_text("datastore")
-        return archive.BackupSummary(cluster_id="ours")
+    def _open(self, access: RepositoryAccess, *_: object, **__: object) -> Any:
+        self.opened.append(access)
+        self.repositories[str(access)].access = access
+        return self.repositories[str(access)]
 
-    async def get(self, path: str, query: object = None) -> Obj:
-        return {"items": {"pods": self.pods, "nodes": self.nodes, "persistentvolumes": self.volumes}[Path(path).name]}
+    def restic_of(self, worker: str) -> Any:
+        return self._open(self.access.for_worker(worker))
 
-    async def find(self, path: str) -> Obj | None:
-        return next((volume for volume in self.volumes if volume["metadata"]["name"] == Path(path).name), None)
+    def add_volume(self, name: str, claim: str, node: str) -> Path:
+        """Returns its file."""
+        store = LocalPathVolumeStore(self.layouts[node].default_volumes)
+        (file := store.directory / name / "file").parent.mkdir(parents=True)
+        file.write_text("saved")
+        namespace, _, claim_name = claim.partition("/")
+        store.record_claim(name, ClaimRecord(namespace, claim_name))
+        self.api.add(VOLUMES, persistent_volume(name, claim, node))
+        return file
 
     def file(self, volume: str) -> Path:
         return self.store.directory / volume / "file"
@@ -151,15 +193,19 @@ class FakeNode:
     def read(self) -> list[str | None]:
         return [file.read_text() if file.exists() else None for file in map(self.file, self.claims)]
 
-    def back_up(self) -> node_backup.BackupRun:
-        run = node_backup.BackupRun(self.config, self.layout, self.restic, print)
-        run.run(interval=3600)
+    def back_up(self) -> list[str]:
+        return asyncio.run(self.coordinate())
+
+    def write_part(self) -> node_backup.BackupRun:
+        """Writes only this node's part, without a manifest."""
+        run = node_backup.BackupRun(self.config, self.layout, self.restic, node_backup.PartRequest("ours"), print)
+        run.run()
         return run
 
     @property
-    def backups(self) -> list[catalog.NodeBackup]:
+    def parts(self) -> list[catalog.NodeBackup]:
         return catalog.parse(self.restic.listing)
 
     def flaws(self) -> list[str]:
         """Returns the flaw of each volume in the last backup."""
-        return [self.backups[-1].volume(name).flaw for name in self.claims]
+        return [self.parts[-1].volume(name).flaw for name in self.claims]

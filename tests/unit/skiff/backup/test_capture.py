@@ -216,7 +216,7 @@ def test_a_pod_is_paused_if_only_one_of_its_volumes_changes(volume: Path, monkey
         return "snapshot", ""
 
     uploader = VolumeUploader(
-        restic=Mock(backup=write_during_upload),
+        restic=Mock(cache=None, backup=write_during_upload),
         layout=Mock(backup_cache=volume.with_name("cache"), kubelet_root=volume.with_name("kubelet")),
         directory=volume.parent,
         claims={"idle": "ns/idle", "volume": "ns/volume"},

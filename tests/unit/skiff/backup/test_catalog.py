@@ -8,12 +8,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from skiff.backup import catalog, namespace_restore_plan
+from contracts.backup_manifests import Manifest
+from skiff.backup import catalog, copy_choice, manifests, namespace_restore_plan
 from skiff.backup.capture.scan import scan
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.errors import CommandError
+from tests.unit.skiff.backup.fakes import manifest, saved_volume
 
 
 def backup(**fields: Any) -> NodeBackup:
@@ -22,33 +24,23 @@ def backup(**fields: Any) -> NodeBackup:
 
 
 def test_tags_describe_a_backup_and_other_snapshots_are_ignored() -> None:
-    ours = backup(defects=frozenset({"empty", "hook-failed"}), has_datastore=True, interval=60)
+    ours = backup(defects=frozenset({"empty", "hook-failed"}), has_datastore=True)
     assert catalog.parse([{"id": "2"}, {"id": "1", "hostname": "a", "tags": ours.tags()}]) == [ours]
 
 
-@pytest.mark.parametrize("newer", [backup(cluster_id="other"), backup(defects=frozenset({"lacks-pvc-1"}))])
-def test_a_doubtful_backup_is_not_chosen_by_default(newer: NodeBackup) -> None:
-    assert catalog.newest([backup(), backup(id="2"), backup(node="b")], "a").id == "2"
+@pytest.mark.parametrize("newer", [manifest(2, clusterId="other"), manifest(2, defects=["empty"])])
+def test_a_doubtful_backup_is_not_chosen_by_default(newer: Manifest) -> None:
+    assert copy_choice.choose_backup([manifest(2), manifest(1, time=9e10)]).sequence == 2
     with pytest.raises(CommandError, match="--snapshot"):
-        catalog.newest([backup(), newer], "a")
+        copy_choice.choose_backup([manifest(1), newer])
 
 
-def test_an_overdue_backup_does_not_cover_a_volume() -> None:
-    hourly = [backup(interval=3600)]
-    assert catalog.find_recent_volume_backup("pvc-1", "a", hourly, now=4000)
-    assert not catalog.find_recent_volume_backup("pvc-1", "a", hourly, now=7200)
-    assert not catalog.find_recent_volume_backup("pvc-2", "a", hourly, now=0)
-
-
-def test_a_stale_copy_on_another_node_does_not_cover_a_volume() -> None:
-    assert not catalog.find_recent_volume_backup("pvc-1", "b", [backup()], now=0)
-
-
-def test_a_datastore_is_not_chosen_if_another_node_has_a_much_newer_one() -> None:
-    old = backup(has_datastore=True, interval=3600)
-    catalog.check_not_outdated(old, [old, backup(node="b", has_datastore=True, time=4000)])
-    with pytest.raises(CommandError, match="older than backup 2 of node b"):
-        catalog.check_not_outdated(old, [old, backup(id="2", node="b", has_datastore=True, time=9000)])
+@pytest.mark.parametrize(("node", "generation", "is_covered"), [("b", 1, True), ("a", 1, False), ("b", 0, False)])
+def test_a_stale_copy_does_not_cover_a_volume(node: str, generation: int, is_covered: bool) -> None:
+    part = backup(stored={"pvc-1": catalog.VolumeBackup(snapshot="d", generation=generation)})
+    volumes = [saved_volume(node="b", generation=1, snapshot="")]
+    [entry] = manifests.assemble(manifest(1), {node: part}, volumes, volumes).volumes
+    assert (bool(entry.snapshot), bool(entry.missing)) == (is_covered, not is_covered)
 
 
 def test_a_forged_snapshot_id_is_no_argument_of_restic() -> None:
@@ -98,7 +90,7 @@ def test_a_pvc_does_not_bring_back_the_volume_of_another_namespace() -> None:
     assert namespace_restore_plan.select([claim, foreign], "ns") == [claim]
 
 
-@pytest.mark.parametrize("tag", ["volumes=--help", "volumes=latest", "time=soon", "time=nan", "every="])
+@pytest.mark.parametrize("tag", ["volumes=--help", "volumes=latest", "time=soon", "time=nan", "interval="])
 def test_a_snapshot_with_an_invalid_tag_is_no_backup(tag: str) -> None:
     good = backup(volumes_snapshot="0123abcd", time=1798608000.25)
     snapshot = {"id": "1", "hostname": "a", "tags": good.tags()}
@@ -113,8 +105,7 @@ def test_a_link_is_not_restored_as_a_volume(tmp_path: Path, monkeypatch: pytest.
 
 
 def test_a_relevant_backup_is_found_among_others() -> None:
-    empty = backup(volumes={}, defects=frozenset({"empty"}))
-    backups = [empty, backup(), empty]
-    assert catalog.find_recent_volume_backup("pvc-1", "a", backups, now=0) == backup()
+    backups = [manifest(1, defects=["empty"]), manifest(2, saved_volume()), manifest(3, defects=["empty"])]
+    assert [copy.sequence for copy in copy_choice.in_backups(backups, {"pvc-1": ""})] == [2]
     with pytest.raises(CommandError, match="worse than an older one"):
-        catalog.newest(backups, "a")
+        copy_choice.choose_backup(backups)

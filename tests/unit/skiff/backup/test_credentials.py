@@ -9,19 +9,18 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from component_base.clock import SystemClock
-from contracts.local_path_volumes import node_affinity_for
 from contracts.revocations import Revocation
-from skiff.backup import node_backup, restore, worker_passwords
+from skiff.backup import credentials, node_backup, restore, worker_passwords
 from skiff.backup import restore_phases as phases
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.restore_context import RestoreOptions
 from skiff.commands.backup import backup
 from skiff.errors import CommandError
-from skiff.node.config import node_state, settings
+from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.pki import revocation
+from skiff.storage.agent.backups import NodeBackups
 
 #: The password of worker "w", derived from the main password "main".
 PASSWORD = "skiff-worker:w:23c8dff869a7a93ac473dae22cd459bb2ad5db4b4dcf20a45d4cc89c0f314705"
@@ -52,16 +51,17 @@ def test_a_node_neither_uses_nor_stores_the_password_of_another(
 ) -> None:
     config = Mock(role=role, node_name=node)
     monkeypatch.setattr(settings, "require", Mock(return_value=config))
-    flags = ["schedule", "set", f"--state-dir={tmp_path}", f"--repository={tmp_path / 'repository'}", "--this-node"]
-    assert "password" in str(CliRunner().invoke(backup, flags, env={"RESTIC_PASSWORD": password}).exception)
+    access = RepositoryAccess("/nas", password)
+    with pytest.raises(CommandError, match="password"):
+        NodeBackups(Mock(layout=Layout.of(tmp_path))).store_schedule("default", credentials.inherited(access))
     assert not list(tmp_path.iterdir())
     with pytest.raises(CommandError, match="password"):  # a schedule from before a change of role
-        node_backup.BackupRun(config, Layout.of(tmp_path), Mock(access=RepositoryAccess("/nas", password)), print)
+        node_backup.BackupRun(config, Layout.of(tmp_path), Mock(access=access), Mock(), print)
 
 
 def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restore, "current_settings", Mock(return_value=Mock(role="worker", node_name="w")))
-    with pytest.raises(CommandError, match="worker-password w"):
+    with pytest.raises(CommandError, match=r"must not have the main password.*--node w"):
         phases.run(
             Layout.of(tmp_path), RestoreOptions(repository=RepositoryAccess("/nas", "main")), Mock(), print, Mock()
         )
@@ -74,39 +74,6 @@ def test_no_datastore_is_restored_from_a_workers_repository(tmp_path: Path, monk
         phases.run(
             Layout.of(tmp_path), RestoreOptions(repository=RepositoryAccess("/nas", PASSWORD)), Mock(), print, Mock()
         )
-
-
-def test_a_workers_repository_counts_only_for_its_own_volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    main = Restic(RepositoryAccess(str(tmp_path / "repository"), "main"), None, print)
-    worker = Restic(main.access.for_worker("w"), None, print)
-    worker.snapshots(create=True)
-    (tmp_path / "file").write_text("data")
-    saved = NodeBackup(
-        node="w",
-        cluster_id="ours",
-        time=SystemClock().now(),
-        volumes={"pvc-1": "a/w", "pvc-2": "a/x"},
-        volumes_snapshot="d",
-    )
-    worker.backup(tmp_path, ["file"], "w", saved.tags())
-
-    monkeypatch.setattr(node_state, "load", Mock(return_value=Mock(cluster_id="ours")))
-    monkeypatch.setattr(node_backup, "is_local_path_volume", Mock(return_value=True))
-    volumes = [
-        {
-            "metadata": {"name": name},
-            "spec": {
-                "claimRef": {"namespace": "a", "name": node},
-                "capacity": {"storage": "1Gi"},
-                "nodeAffinity": node_affinity_for(node),
-            },
-        }
-        for name, node in (("pvc-1", "w"), ("pvc-2", "x"))
-    ]
-    run = node_backup.BackupRun(Mock(role="control-plane", node_name="a"), Layout.of(tmp_path), main, print)
-    run._check_coverage(volumes, [])
-    assert len(run.problems) == 1
-    assert "PVC a/x on node x has no current backup" in run.problems[0]
 
 
 @pytest.mark.parametrize("is_same_cluster", [True, False])

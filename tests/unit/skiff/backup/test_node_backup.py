@@ -2,110 +2,130 @@
 
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
-from skiff.backup import repository_check
-from skiff.backup.catalog import VOLUME_TAG, VOLUMES_TAG, Consistency, NodeBackup, VolumeBackup
-from skiff.backup.node_backup import BackupRun
+from contracts.backup_manifests import Manifest
+from skiff.backup import manifests, repository_check
+from skiff.backup.catalog import VOLUME_TAG
 from skiff.backup.repository_check import CheckState
-from skiff.backup.restic import RepositoryAccess
 from skiff.backup.restic_output import Damage
-from skiff.backup.retention import DAMAGED, RetentionPolicy, expired_in_repository
+from skiff.backup.retention import RetentionPolicy, expired_manifests
 from skiff.node.config import node_state
-from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.storage import repository_lease
+from tests.unit.skiff.backup.fakes import FakeNode, manifest, saved_volume
 
 
-def snapshots(number: int, **fields: Any) -> list[dict[str, Any]]:
-    """Returns the two snapshots of a backup: its data `dN`, and its description `bN`."""
-    defaults: dict[str, Any] = {"node": "a", "cluster_id": "ours", "time": number, "interval": 60}
-    defaults |= {"volumes": {"pvc-1": "shop/data"}, "volumes_snapshot": f"d{number}"}
-    backup = NodeBackup(**defaults | fields)
-    return [
-        {"id": f"d{number}", "hostname": backup.node, "tags": [VOLUMES_TAG, f"cluster={backup.cluster_id}"]},
-        {"id": f"b{number}", "hostname": backup.node, "tags": backup.tags()},
-    ]
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
+    """Keeps one backup. Its volume pvc-1 is being written to, and so has a second snapshot with the changes."""
+    node = FakeNode(tmp_path, monkeypatch)
+    node.set_schedule(keep=1)
+    node.restic.after_upload = lambda _: node.file("pvc-1").write_text(node.file("pvc-1").read_text() + "+")
+    return node
 
 
-def captured(number: int, consistency: Any) -> list[dict[str, Any]]:
-    """Returns the snapshots of a backup that also has the captured changes `cN`."""
-    volume = VolumeBackup(snapshot=f"d{number}", changes=f"c{number}", consistency=consistency)
-    parts = [{"id": f"{kind}{number}", "hostname": "a", "tags": [VOLUME_TAG, "cluster=ours"]} for kind in "cd"]
-    return [*parts, snapshots(number, volumes_snapshot="", stored={"pvc-1": volume})[1]]
+def listed(node: FakeNode) -> set[str]:
+    return {snapshot["id"] for snapshot in node.restic.listing}
 
 
-CASES = {
-    "the oldest goes with its data": ([snapshots(1), snapshots(2), snapshots(3)], {"b1", "d1"}),
-    "a manual one stays": ([snapshots(1, interval=0), snapshots(2), snapshots(3)], set()),
-    "a manual one displaces none": ([snapshots(1), snapshots(2), snapshots(3, interval=0)], set()),
-    "a worse one displaces none": ([snapshots(1), snapshots(2), snapshots(3, defects={"hook-failed"})], set()),
-    "one from the future displaces none": ([snapshots(1), snapshots(2), snapshots(3, time=9e10)], set()),
-    "the last consistent ones stay": (
-        [captured(n, "consistent" if n < 4 else "inconsistent") for n in range(1, 7)],
-        {"b1", "c1", "d1", "b4", "c4", "d4"},
-    ),
-    "hooks displace no consistent one": (
-        [captured(1, "consistent"), captured(2, "hooks"), captured(3, "hooks")],
-        set(),
-    ),
-    "consistent ones displace any": (
-        [snapshots(1), captured(2, "consistent"), captured(3, "consistent")],
-        {"b1", "d1"},
-    ),
-    "a later version's data stay": ([captured(1, "future")], set()),
-    "another node's stay": ([snapshots(number, node="b") for number in range(3)], set()),
-    "another cluster's stay": ([snapshots(number, cluster_id="theirs") for number in range(3)], set()),
-    "foreign snapshots stay": ([[{"id": "f", "hostname": "a"}]], set()),
-    "an interrupted one's data go": ([snapshots(1)[:1], snapshots(2)], {"d1"}),
-}
+def expired(backups: list[Manifest], keep: int) -> str:
+    return "".join(str(old.sequence) for old in expired_manifests(backups, RetentionPolicy(keep=keep), 100))
 
 
-@pytest.mark.parametrize("case", CASES)
-def test_keeping_two(tmp_path: Path, case: str) -> None:
-    backups, removed = CASES[case]
-    layout = Layout.of(tmp_path)
-    node_state.update(layout, cluster_id="ours")
-    restic = Mock(
-        access=RepositoryAccess("/repository", "password"), unreadable_snapshots=[], has_quarantined_snapshots=bool
-    )
-    restic.snapshots.return_value = [snapshot for backup in backups for snapshot in backup]
-    BackupRun(ClusterSettings(node_name="a", node_ip="127.0.0.1"), layout, restic, print).rotate(
-        RetentionPolicy(keep=2)
-    )
-    assert {snapshot for call in restic.forget.call_args_list for snapshot in call.args[0]} == removed
+def test_the_oldest_goes_with_its_data(node: FakeNode) -> None:
+    node.back_up()
+    first = listed(node)
+    node.back_up()
+    [kept] = node.backups
+    assert kept.volumes[0].changes
+    assert listed(node).isdisjoint(first)
+    assert listed(node) > set(kept.snapshots("a"))
 
 
-@pytest.mark.parametrize(("damaged", "unreadable"), [({"b3"}, []), (set(), ["12345678"])])
-def test_damage_keeps_older_backups(tmp_path: Path, damaged: set[str], unreadable: list[str]) -> None:
-    layout = Layout.of(tmp_path)
-    node_state.update(layout, cluster_id="ours")
-    restic = Mock(
-        access=RepositoryAccess("/repository", "password"),
-        unreadable_snapshots=unreadable,
-        has_quarantined_snapshots=bool,
-    )
-    restic.snapshots.return_value = [*snapshots(1), *snapshots(2), *snapshots(3)]
-    repository_check.save(layout, restic.access, CheckState(damaged_backups=frozenset(damaged)))
-    BackupRun(ClusterSettings(node_name="a", node_ip="127.0.0.1"), layout, restic, print).rotate(
-        RetentionPolicy(keep=2)
-    )
-    restic.forget.assert_not_called()
+def test_a_manual_one_stays_and_displaces_none(node: FakeNode) -> None:
+    node.back_up()
+    node.skiff("backup create")
+    _, manual = node.backups
+    node.back_up()
+    assert node.backups[:-1] == [manual]
+    assert node.restic.is_complete(manual.snapshots("a"))
+
+
+def test_those_of_others_and_of_earlier_versions_stay(node: FakeNode) -> None:
+    node.write_part()
+    node_state.update(node.layout, cluster_id="theirs")
+    node.back_up()
+    node_state.update(node.layout, cluster_id="ours")
+    node.restic.listing.append({"id": "f", "hostname": "a"})
+    before = listed(node)
+    node.back_up()
+    node.back_up()
+    assert listed(node) > before
+    assert len(node.backups) == 3
+
+
+@pytest.mark.parametrize(
+    ("host", "is_quarantined", "stays"), [("a", False, False), ("a", True, True), ("b", False, True)]
+)
+def test_the_data_of_an_interrupted_backup(node: FakeNode, host: str, is_quarantined: bool, stays: bool) -> None:
+    node.back_up()
+    first, tags = listed(node), [VOLUME_TAG, "cluster=ours", "incarnation=", "skiff-run=1"]
+    node.restic.listing.append({"id": "f", "hostname": host, "tags": tags})
+    node.restic.has_quarantined_snapshots = lambda: is_quarantined
+    node.back_up()
+    assert ("f" in listed(node)) == stays
+    assert listed(node).isdisjoint(first)
+
+
+@pytest.mark.parametrize("reason", ["unreadable snapshot", "later version", "clock step", "no expiry"])
+def test_nothing_is_removed(node: FakeNode, monkeypatch: pytest.MonkeyPatch, reason: str) -> None:
+    node.back_up()
+    if reason == "unreadable snapshot":
+        node.restic.unreadable_snapshots = ["12345678"]
+    elif reason == "later version":
+        node.restic.listing.append({"id": "f", "tags": ["skiff-manifest", "record.00000=future"]})
+    elif reason == "clock step":
+        monkeypatch.setattr(repository_lease, "expiry_wait", lambda _: 60)
+    else:
+        node.skiff("backup schedule set --no-expire")
+    before = listed(node)
+    node.back_up()
+    assert listed(node) > before
+
+
+@pytest.mark.parametrize(
+    ("marks", "expected"),
+    [
+        ("consistent " * 3 + "inconsistent " * 3, "14"),
+        ("consistent hooks hooks", ""),
+        ("consistent future future", ""),
+        ("consistency-unknown consistent consistent", "1"),
+    ],
+)
+def test_the_last_two_consistent_ones_stay(marks: str, expected: str) -> None:
+    backups = [manifest(number, saved_volume(consistency=mark)) for number, mark in enumerate(marks.split(), 1)]
+    assert expired(backups, 2) == expected
+
+
+def test_a_worse_one_displaces_none() -> None:
+    assert expired([manifest(1), manifest(2), manifest(3, defects=["empty"])], 2) == ""
+
+
+def test_one_from_the_future_displaces_no_later_one() -> None:
+    assert expired([manifest(1, time=9e10), manifest(2), manifest(3)], 2) == "1"
 
 
 def test_daily_weekly_and_monthly_backups_survive_every_rotation() -> None:
-    policy, kept = RetentionPolicy(keep=2, keep_daily=3, keep_weekly=3, keep_monthly=3), list[NodeBackup]()
+    policy, kept = RetentionPolicy(keep=2, keep_daily=3, keep_weekly=3, keep_monthly=3), list[Manifest]()
     for half_days in range(200):  # until Friday, 10 April 1970
-        name = f"{datetime.fromtimestamp(half_days * 43_200, UTC):%m-%d %H}"
-        stored = {"pvc-1": VolumeBackup(snapshot="d", defect="hook-failed" if name == "02-28 12" else "")}
-        kept.append(
-            NodeBackup(
-                id=name, node="a", cluster_id="ours", time=half_days * 43_200, volumes={"pvc-1": "a/b"}, stored=stored
-            )
-        )
-        expired = expired_in_repository(kept, policy)
-        kept = [backup for backup in kept if backup not in expired]
+        now = half_days * 43_200
+        name = f"{datetime.fromtimestamp(now, UTC):%m-%d %H}"
+        volume = saved_volume(defect="hook-failed" if name == "02-28 12" else "")
+        kept.append(manifest(half_days + 1, volume, id=name, time=now))
+        removed = expired_manifests(kept, policy, now)
+        kept = [backup for backup in kept if backup not in removed]
     assert ", ".join(backup.id for backup in kept) == (
         "02-28 00, 03-29 12, 03-31 12, 04-05 12, 04-08 12, 04-09 12, 04-10 00, 04-10 12"
     )
@@ -123,42 +143,15 @@ def test_all_data_are_read_within_about_a_month(interval: int, actual: int) -> N
     assert now - 1 <= 30 * 86_400 + (0 if interval else 2 * actual)
 
 
-@pytest.mark.parametrize(
-    ("flawed", "policy", "expected"),
-    [("23", RetentionPolicy(keep=1), "02"), ("2", RetentionPolicy(keep=2), "0"), ("", RetentionPolicy(keep=2), "01")],
-)
-def test_a_backup_stays_for_one_of_its_volumes(flawed: str, policy: RetentionPolicy, expected: str) -> None:
-    def backup(name: str) -> NodeBackup:
-        stored = {"pvc-1": VolumeBackup(snapshot="d"), "pvc-2": VolumeBackup(snapshot="" if name in flawed else "e")}
-        volumes = dict.fromkeys(stored, "shop/data")
-        return NodeBackup(id=name, node="a", cluster_id="ours", time=int(name), volumes=volumes, stored=stored)
-
-    assert "".join(old.id for old in expired_in_repository(list(map(backup, "0123")), policy)) == expected
-
-
-def test_with_a_quarantined_snapshot_only_the_data_of_expired_backups_go(tmp_path: Path) -> None:
-    layout = Layout.of(tmp_path)
-    node_state.update(layout, cluster_id="ours")
-    restic = Mock(access=RepositoryAccess("/repository", "password"), unreadable_snapshots=[])
-    restic.has_quarantined_snapshots.return_value = True
-    restic.snapshots.return_value = [snapshots(0)[0], *snapshots(1), *captured(2, "hooks"), *captured(3, "hooks")]
-    config = ClusterSettings(node_name="a", node_ip="127.0.0.1")
-    BackupRun(config, layout, restic, print).rotate(RetentionPolicy(keep=1))
-    assert set(restic.forget.call_args.args[0]) == {"b1", "d1", "b2", "c2", "d2"}
-
-
-@pytest.mark.parametrize(("defects", "expired"), [((), ["1"]), ((DAMAGED,), [])])
-def test_damaged_copies_do_not_displace_the_last_consistent_one(defects: tuple[str, ...], expired: list[str]) -> None:
+@pytest.mark.parametrize(("flawed", "keep", "expected"), [("34", 1, "13"), ("3", 2, "1"), ("", 2, "12")])
+def test_a_backup_stays_for_one_of_its_volumes(flawed: str, keep: int, expected: str) -> None:
     backups = [
-        NodeBackup(
-            id=str(number),
-            node="a",
-            cluster_id="ours",
-            time=number,
-            volumes={"pvc-1": "shop/data"},
-            stored={"pvc-1": VolumeBackup(snapshot="d", consistency=consistency)},
-            defects=frozenset(defects if number == 2 else ()),
-        )
-        for number, consistency in ((1, Consistency.CONSISTENT), (2, Consistency.CONSISTENT), (3, Consistency.HOOKS))
+        manifest(int(n), saved_volume(), saved_volume("pvc-2", snapshot="" if n in flawed else "e")) for n in "1234"
     ]
-    assert [backup.id for backup in expired_in_repository(backups, RetentionPolicy(keep=1))] == expired
+    assert expired(backups, keep) == expected
+
+
+@pytest.mark.parametrize(("damaged", "expected"), [([], "1"), (["a"], "2")])
+def test_damaged_copies_do_not_displace_the_last_consistent_one(damaged: list[str], expected: str) -> None:
+    second = manifests.with_damage(manifest(2, saved_volume()), damaged)
+    assert expired([manifest(1, saved_volume()), second, manifest(3, saved_volume(consistency="hooks"))], 1) == expected

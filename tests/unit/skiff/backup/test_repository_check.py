@@ -5,7 +5,6 @@ from unittest.mock import Mock
 import pytest
 
 from skiff.backup import repository_check, restic_output
-from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic_output import Damage
 
 A, B = "a" * 64, "b" * 64
@@ -62,5 +61,5 @@ def test_only_damage_that_is_seen_under_a_lock_is_repaired(
 
 @pytest.mark.parametrize("lost", ["", "a", "e", "bd", "abcde"])
 def test_all_damaged_backups_are_found(lost: str) -> None:
-    backups = [NodeBackup(id=name, node="a", cluster_id="ours", time=0) for name in "abcde"]
-    assert repository_check.damaged_backups(Mock(is_complete=set(lost).isdisjoint), backups) == set(lost)
+    backups = [(name, [name]) for name in "abcde"]
+    assert repository_check.incomplete(Mock(is_complete=set(lost).isdisjoint), backups) == set(lost)

@@ -1,5 +1,6 @@
 """Which of several volumes a restore from a repository replaces, and what it does about damage."""
 
+import re
 import shutil
 import time
 from pathlib import Path
@@ -9,27 +10,29 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from component_base import mount_table
+from contracts.backup_manifests import ManifestNode
 from contracts.volume_records import LIVE, Replica, VolumeRecord
+from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import (
     file_move_journal,
     inventory,
     namespace_restore,
-    restore,
     restore_phases,
     volume_data,
     worker_passwords,
 )
-from skiff.backup.archive import BackupSummary
-from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.backup.catalog import VolumeBackup
 from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
+from skiff.backup.records import Record
 from skiff.backup.restic import ResticError
 from skiff.backup.restore_context import RestoreOptions
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.phases import teardown
-from tests.unit.skiff.backup.fakes import FakeNode, persistent_volume, shop_pod
+from skiff.storage.agent.backups import NodeBackups
+from tests.unit.skiff.backup.fakes import FakeNode, manifest, persistent_volume, shop_pod
 
 
 @pytest.fixture
@@ -44,8 +47,6 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
     def read(*_: object) -> list[SavedObject]:
         return [SavedObject("namespaces", {}), *(SavedObject(VOLUMES, volume) for volume in node.volumes[:2])]
 
-    unpacked = restore.UnpackedBackup(tmp_path, node.config, BackupSummary(cluster_id="ours"))
-    monkeypatch.setattr(restore, "unpack", lambda *_: unpacked)
     monkeypatch.setattr(namespace_restore, "read", read)
     monkeypatch.setattr(namespace_restore, "check_conflicts", AsyncMock())
     monkeypatch.setattr(namespace_restore, "create", AsyncMock(return_value=[]))
@@ -114,8 +115,14 @@ def test_a_volume_in_use_is_not_replaced(node: FakeNode) -> None:
 
 @pytest.mark.parametrize("overwrite", [False, True])
 def test_newer_data_return_from_the_trash_unless_overwritten(node: FakeNode, overwrite: bool) -> None:
-    for name, deleted in zip(node.claims, (1, time.time(), time.time()), strict=True):
-        node.store.delete(name, deleted)
+    node.store.delete("pvc-1", time.time() + 1000)
+    node.file("pvc-1").parent.mkdir()
+    node.write("saved")
+    node.back_up()
+    node.write("new")
+    shutil.rmtree(node.file("pvc-1").parent)
+    node.store.delete("pvc-2", time.time())
+    node.store.delete("pvc-3", 1)  # the clock decides nothing
     assert run(node, overwrite) == []
     assert node.read() == (["saved"] * 3 if overwrite else ["saved", "new", "new"])
 
@@ -142,7 +149,7 @@ def test_a_damaged_datastore_changes_nothing_and_spares_the_volumes(node: FakeNo
 
 @pytest.mark.parametrize("is_damaged", [False, True])
 def test_images_are_restored_only_if_all_are_intact(node: FakeNode, is_damaged: bool) -> None:
-    node.restic.files[node.backups[0].id] |= {"/images/blobs/sha256/1": b"1", "/images/blobs/sha256/2": b"2"}
+    node.restic.files[node.parts[0].id] |= {"/images/blobs/sha256/1": b"1", "/images/blobs/sha256/2": b"2"}
     node.restic.errors = {"/images/blobs/sha256/2": "bad pack"} if is_damaged else {}
     assert [problem.split(";")[0] for problem in run(node)] == ["the local images are not restored"] * is_damaged
     assert node.layout.restored_images.exists() != is_damaged
@@ -158,7 +165,7 @@ def test_one_damaged_volume_keeps_the_data_of_its_whole_pod(node: FakeNode, dama
 
 @pytest.mark.parametrize(("error", "is_restored"), [("bad pack", True), ("write: no space left on device", False)])
 def test_a_lost_volume_returns_in_part_unless_the_disk_is_full(node: FakeNode, error: str, is_restored: bool) -> None:
-    node.restic.files[node.backups[0].volume("pvc-3").snapshot] |= {"/pvc-3/x": b"", "/pvc-3/y": b""}
+    node.restic.files[node.parts[0].volume("pvc-3").snapshot] |= {"/pvc-3/x": b"", "/pvc-3/y": b""}
     node.restic.errors = {"/pvc-3/x": "bad pack", "/pvc-3/y": error}
     shutil.rmtree(node.file("pvc-3").parent)
     [problem] = run(node)
@@ -188,7 +195,7 @@ def test_a_repository_that_goes_away_changes_nothing(node: FakeNode) -> None:
 def test_a_flawed_copy_replaces_data_only_on_request(node: FakeNode) -> None:
     node.restic.errors["/pvc-3/file"] = "I/O error"
     node.back_up()
-    with pytest.raises(CommandError, match=f"wiki/pages is marked unreadable-files.*{node.backups[0].id}"):
+    with pytest.raises(CommandError, match=f"(?s)unreadable-files.*--use wiki/pages={node.backups[0].id}"):
         run(node)
     assert node.read() == ["new"] * 3
     [problem] = run(node, snapshot=node.backups[1].id)
@@ -201,7 +208,7 @@ def test_every_volume_from_a_worker_must_be_of_the_namespace(node: FakeNode, mon
     monkeypatch.setattr(worker_passwords, "check_contents", lambda *_: None)
     node.store.record_claim("pvc-2", node.store.claim("pvc-3"))
     with pytest.raises(CommandError, match="would overwrite this node's PVC wiki/pages"):
-        run(node, namespace="shop", volumes_only=True)
+        run(node, namespace="shop", volumes_only=True, snapshot=node.parts[0].id)
     assert node.read() == ["new"] * 3
 
 
@@ -225,12 +232,12 @@ def test_one_foreign_file_disqualifies_a_volumes_directory(node: FakeNode, monke
 
 
 def test_later_backups_without_this_clusters_datastore_are_ignored(node: FakeNode) -> None:
-    later = time.time() + 86_400
     for backup in (
-        NodeBackup(node="a", cluster_id="ours", time=later),
-        NodeBackup(node="b", cluster_id="theirs", time=later, has_datastore=True),
+        manifest(5, nodes=(ManifestNode(name="w", worker=True, snapshot="d"),)),
+        manifest(6, clusterId="theirs", nodes=(ManifestNode(name="b", snapshot="d", datastore=True),)),
     ):
-        node.restic.listing.append({"id": backup.node, "hostname": backup.node, "tags": backup.tags()})
+        record = Record(cluster_id=backup.clusterId, sequence=backup.sequence, manifest=backup)
+        node.restic.listing.append({"id": backup.id, "tags": record.tags()})
     assert run(node, namespace="shop") == []
     assert node.read() == ["saved", "saved", "new"]
 
@@ -244,3 +251,82 @@ def test_an_interrupted_restore_is_completed_without_the_repository(node: FakeNo
     assert "the volumes are in place" in advice
     assert node.read() == ["saved"] * 3
     assert file_move_journal.pending(node.layout) is None
+
+
+def test_a_datastore_is_not_chosen_if_another_node_has_a_newer_one(node: FakeNode) -> None:
+    node.add_node("b", "control-plane")
+    node.overrides["a", NodeBackups.write_part] = AsyncMock(side_effect=CommandError("it is full"))
+    node.back_up()
+    with pytest.raises(CommandError, match=r"no datastore of node a; pass --node .*\(b\)"):
+        run(node, volumes_only=False)
+
+
+@pytest.mark.parametrize("is_saved", [True, False])
+def test_the_trash_needs_no_choice_among_older_backups(node: FakeNode, is_saved: bool) -> None:
+    file = node.add_volume("pvc-4", "wiki/files", "a")
+    if is_saved:
+        node.back_up()
+        node.restic.errors["/pvc-4/file"] = "I/O error"
+    else:
+        node.restic.after_upload = Mock(side_effect=[None, None, None, ResticError("refused"), None, None])
+    assert "wiki/files" in node.back_up()[0]
+    file.write_text("newest")
+    node.store.delete("pvc-4", time.time())
+    assert run(node, overwrite=False) == []
+    assert file.read_text() == "newest"
+
+
+def test_each_advised_copy_can_be_chosen(node: FakeNode) -> None:
+    node.restic.errors["/pvc-3/file"] = "I/O error"
+    node.back_up()
+    node.restic.errors.clear()
+    command = "restore --volumes-only --overwrite-volumes --yes"
+    flawed, good = re.findall(r"--use \S+", node.skiff(command, 1))
+    node.skiff(f"{command} {good}")
+    assert node.read() == ["new", "new", "saved"]
+    node.skiff(f"{command} {flawed}", 3)
+    assert node.read() == ["new", "new", None]
+
+
+@pytest.mark.parametrize(
+    ("flags", "code", "message"),
+    [
+        ("--use shop/data", 2, "NAMESPACE/PVC=COPY"),
+        ("--use shop/data=1111 --use shop/data=2222", 2, "once for each"),
+        ("--use shop/logs=1111", 1, "no PVC shop/logs"),
+        ("--use shop/data=unknown", 1, "is not one of its copies"),
+        ("--node x", 1, "no such backup"),
+    ],
+)
+def test_a_wrong_choice_changes_nothing(node: FakeNode, flags: str, code: int, message: str) -> None:
+    assert message in node.skiff(f"restore --volumes-only --overwrite-volumes {flags}", code)
+    assert node.read() == ["new"] * 3
+
+
+def test_a_vanished_backup_is_not_passed_over(node: FakeNode) -> None:
+    node.back_up()
+    node.restic.listing.pop()
+    assert "has vanished" in node.skiff("restore --volumes-only --overwrite-volumes", 1)
+    assert node.read() == ["new"] * 3
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"), [("", "newer"), ("--snapshot={}", "saved"), ("--use far/db={}", "saved")]
+)
+def test_the_volumes_of_a_worker_are_restored_from_the_control_plane(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch, flags: str, expected: str
+) -> None:
+    async def copy(*_: object) -> None:
+        shutil.copytree(VolumeCopies(node.store, "pvc-4").work, target.work, dirs_exist_ok=True)
+
+    target = VolumeCopies(LocalPathVolumeStore(node.add_node("w").default_volumes), "pvc-4")
+    monkeypatch.setattr("skiff.storage.copying.send_round", copy)
+    file = node.add_volume("pvc-4", "far/db", "w")
+    node.back_up()
+    file.write_text("newer")
+    node.back_up()
+    shutil.rmtree(file.parent)
+    node.back_up()
+    node.write("newest")
+    node.skiff(f"restore --volumes-only --node w {flags.format(node.backups[1].id)}")
+    assert (file.read_text(), node.read()) == (expected, ["newest"] * 3)

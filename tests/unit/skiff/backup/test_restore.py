@@ -169,15 +169,22 @@ def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volum
 
     tags = NodeBackup(node="a", cluster_id="ours", time=1, volumes={volume: "shop/data"}, volumes_snapshot="d").tags()
     restic = Mock(
-        snapshots=lambda: [{"id": "1", "hostname": "a", "tags": tags}],
+        snapshots=lambda: [{"id": "1111", "hostname": "a", "tags": tags}],
         restore=extract,
         restore_readable=extract,
         unreadable_snapshots=[],
     )
-    monkeypatch.setattr("skiff.backup.restore_phases.Restic", lambda *_, **__: restic)
+    for module in ("restore_phases", "repository"):
+        monkeypatch.setattr(f"skiff.backup.{module}.Restic", lambda *_, **__: restic)
     monkeypatch.setattr(inventory, "call_api", lambda *_: [])
     write_private(node.state / "password", f"skiff-worker:{owner}:{'0' * 64}".encode())
-    return ["restore", "--volumes-only", "--repository=/unused", f"--password-file={node.state}/password"]
+    return [
+        "restore",
+        "--volumes-only",
+        "--snapshot=1111",
+        "--repository=/unused",
+        f"--password-file={node.state}/password",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -184,7 +184,7 @@ def test_a_new_interval_does_not_accept_an_unmounted_nas(host: Host) -> None:
 @pytest.mark.parametrize("word", ["verify", "list", "show", "delete", "verfy", "monday.tar"])
 def test_no_word_is_taken_for_a_file(host: Host, word: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    host.backup(word, code={"list": 0, "verify": 1}.get(word, 2))
+    host.backup(word, code={"list": 0, "verify": 1, "show": 1}.get(word, 2))
     assert not Path(word).exists()
 
 
@@ -198,7 +198,7 @@ def test_no_word_is_taken_for_a_file(host: Host, word: str, tmp_path: Path, monk
         ("--list --repository /nas", "list --repository=/nas"),
         ("--verify /scratch --snapshot 0a", "verify 0a --scratch-dir=/scratch"),
         ("--every 6h --keep 28 /b", "schedule files /b --every=6h --keep=28"),
-        ("--repository /nas --every 12h --this-node", "schedule set --repository=/nas --every=12h --this-node"),
+        ("--repository /nas --every 12h --this-node", "schedule set --repository=/nas --every=12h"),
         ("--repository /nas --every never", "schedule off"),
     ],
 )

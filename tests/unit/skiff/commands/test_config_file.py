@@ -14,6 +14,7 @@ from skiff.__main__ import root
 from skiff.commands import join, up
 from skiff.commands.config_file import saved_settings, schema
 from skiff.node.config import settings
+from skiff.node.config.backup_schedule import ScheduleChange
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import cidr_conflicts, directories, node_ip, preflight
 from skiff.node.phases import startup
@@ -220,3 +221,11 @@ def test_up_joins_once_if_the_file_has_a_server(node: Node, monkeypatch: pytest.
     assert yaml.safe_load(view)["server"] == "https://a:6443"
     assert " -> " not in node.up(view)
     assert "this is a worker node" in node.up(text + "control-plane: true", code=1)
+
+
+def test_a_backup_schedule_keeps_its_time_of_day_and_commas(node: Node) -> None:
+    keys = "repository: /nas", "password-file: /pw", "at: 13:30", "expire: false"
+    named = "far.repository: /far", "far.password-file: /pw", "far.cron: 0 1,13 * * *"
+    node.up("\n  ".join(["backup:", *keys, *named]))
+    changes = ScheduleChange.parse_all(node.saved.backup or {})
+    assert (changes["default"].at, changes["default"].expire, changes["far"].cron) == ("13:30", False, "0 1,13 * * *")

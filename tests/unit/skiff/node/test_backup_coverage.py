@@ -37,7 +37,10 @@ def volume(claim: str, record: VolumeRecord | None) -> Obj:
 def test_a_volume_without_a_backup_is_a_note_until_there_is_a_repository(
     schedule: ClusterBackupSchedule | None,
 ) -> None:
-    (finding,) = backup_coverage.evaluate([volume("new", VolumeRecord()), volume("nas", None)], schedule, DAY)
+    *unscheduled, finding = backup_coverage.evaluate(
+        [volume("new", VolumeRecord()), volume("nas", None)], [schedule] if schedule else [], DAY
+    )
+    assert [note.detail for note in unscheduled] == ([] if schedule else ["not scheduled"])
     assert finding.detail.endswith("PVC shop/nas")
     assert finding.is_note == (schedule is None)
 
@@ -47,7 +50,7 @@ def test_a_volume_without_a_backup_is_a_note_until_there_is_a_repository(
 )
 def test_verification(verified: int, today: int, is_due: bool) -> None:
     record = VolumeRecord(backup=LastBackup(today * DAY, "", verifiedTime=verified * DAY))
-    assert len(list(backup_coverage.evaluate([volume("db", record)], SCHEDULE, today * DAY))) == is_due
+    assert len(list(backup_coverage.evaluate([volume("db", record)], [SCHEDULE], today * DAY))) == is_due
 
 
 @pytest.mark.parametrize("replica", [None, Replica("node-2", 1)])

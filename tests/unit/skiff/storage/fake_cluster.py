@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, cast
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -27,9 +27,9 @@ from contracts.volumes import VOLUMES
 from kubeclient.rest import JSON_PATCH
 from kubelet.volumes.persistent_volumes import _check_is_current
 from kubelet.volumes.projected_files import VolumeError
-from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
 from skiff.backup.inventory import HOSTNAME
 from skiff.errors import CommandError
+from skiff.node.config import node_state
 from skiff.storage import transfer
 from skiff.storage.agent.__main__ import bind_methods
 from skiff.storage.agent.sender import Sender
@@ -39,6 +39,7 @@ from skiff.storage.copying import GroupCopy
 from skiff.storage.operation import ClaimedOperation
 from skiff.storage.protocol import METHODS
 from tests.support.storage_agents import StorageHost
+from tests.unit.skiff.backup import fakes
 from tests.unit.skiff.backup.fakes import persistent_volume
 
 NAMES = "pvc-1", "pvc-2"
@@ -72,9 +73,9 @@ class FakeCluster(Cluster):
             body["metadata"] |= {"uid": name, "resourceVersion": "1"}
             self.hosts["a"].copies(name).live.mkdir()
             (self.hosts["a"].copies(name).live / "file").touch()
-        stored = dict.fromkeys(NAMES, VolumeBackup(snapshot="2", consistency=Consistency.CONSISTENT))
-        backup = NodeBackup(id="1", node="a", cluster_id="", time=50, stored=stored)
-        self.repositories = Mock(list=AsyncMock(return_value=[backup]), find=AsyncMock(return_value=[]))
+        node_state.update(self.layout, cluster_id="ours")
+        backup = fakes.manifest(1, *map(fakes.saved_volume, NAMES), time=50)
+        self.repositories = Mock(nodes=set(), find=Mock(return_value=backup), candidates=Mock(return_value=[]))
         #: The errors of the files that a restore cannot read.
         self.unreadable: dict[str, str] = {}
         monkeypatch.setattr("skiff.storage.agent.receiver.Restic", Mock())

@@ -8,7 +8,7 @@ from apimachinery import Obj, timestamps
 from contracts import storage_operations as api
 from contracts.volume_records import REPORTS_ANNOTATION, Hold, Replica, VolumeRecord
 from kubeclient.views import Meta
-from skiff.node.health import cluster_storage
+from skiff.node.health import cluster_backups, cluster_storage
 from tests.unit.skiff.backup.fakes import persistent_volume, shop_pod
 
 NOW = 100_000
@@ -69,10 +69,12 @@ def test_a_nodes_failure_shows_until_its_retry_succeeds_and_the_next_backup_is_o
         metadata = Meta(creationTimestamp=timestamps.format(time))
         return api.ClusterBackup(metadata=metadata, spec=api.BackupSpec(nodes), status=status)
 
-    schedule = api.ClusterBackupSchedule(Meta(), api.ScheduleSpec("/nas", 3600, 1))
+    schedule = api.ClusterBackupSchedule(
+        Meta(name="default"), api.ScheduleSpec(repository="/nas", intervalSeconds=3600, keep=1)
+    )
     backups = backup(NOW, (), "no NAS"), backup(NOW + 1, ("a",))
     for count, age, ok in ((0, 0, False), (1, 0, False), (2, 0, True), (2, 9000, False)):
-        [finding] = cluster_storage.evaluate_backups(schedule, backups[:count], {"a": node()}, NOW + age)
+        [finding] = cluster_backups.evaluate(schedule, backups[:count], {"a": node()}, NOW + age)
         assert finding.ok == ok
 
 
@@ -80,3 +82,32 @@ def test_an_incomplete_replica_is_a_problem() -> None:
     replicated = volume(replicationSeconds=300, replica=Replica("b", NOW, gaps="a device"))
     [finding] = cluster_storage.evaluate_replicas([replicated], {"a": node(), "b": node()}, NOW)
     assert (finding.ok, "is incomplete: it lacks 'a device'" in finding.detail) == (False, True)
+
+
+def run(age: int, spec: api.BackupSpec, **status: Any) -> api.ClusterBackup:
+    result = api.OperationStatus(**{"phase": api.Phase.SUCCEEDED, "backup": "1", **status})
+    return api.ClusterBackup(metadata=Meta(creationTimestamp=timestamps.format(NOW - age)), spec=spec, status=result)
+
+
+SCHEDULED, MANUAL = api.BackupSpec(schedule="nas", scheduled=True), api.BackupSpec(schedule="nas")
+VERIFY = api.BackupSpec(schedule="nas", verify=True)
+FAILED_VERIFICATION = run(9, VERIFY, phase=api.Phase.INCOMPLETE, problems=("bad pack",))
+
+
+@pytest.mark.parametrize(
+    ("cron", "runs", "subject"),
+    [
+        ("", [run(9000, SCHEDULED), run(0, MANUAL)], "cluster backups"),
+        ("", [run(9000, SCHEDULED), run(0, api.BackupSpec(scheduled=True))], "cluster backups"),
+        ("", [run(9000, SCHEDULED), run(-90_000, SCHEDULED)], "cluster backups"),
+        ("", [run(9000, SCHEDULED), run(0, SCHEDULED, repository="/former")], "cluster backups"),
+        ("@daily", [run(9000, SCHEDULED)], ""),
+        ("daily", [run(0, SCHEDULED)], "backup schedule"),
+        ("", [FAILED_VERIFICATION, run(0, SCHEDULED)], "backup verification"),
+        ("", [FAILED_VERIFICATION, run(0, VERIFY)], ""),
+    ],
+)
+def test_a_named_schedule_is_judged_by_its_own_runs(cron: str, runs: list[api.ClusterBackup], subject: str) -> None:
+    spec = api.ScheduleSpec(repository="/nas", intervalSeconds=3600, cron=cron, keep=1)
+    findings = cluster_backups.evaluate(api.ClusterBackupSchedule(Meta(name="nas"), spec), runs, ["a"], NOW)
+    assert [f.subject for f in findings if not (f.ok or f.is_note)] == [f"{subject} (nas)"] * bool(subject)

@@ -18,14 +18,14 @@ from skiff.backup import file_move_journal, volume_data
 from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
 from skiff.errors import CommandError
 from skiff.storage import repair, volume_pods
+from tests.unit.skiff.backup.fakes import manifest, saved_volume
 from tests.unit.skiff.storage.fake_cluster import NAMES, FakeCluster, KilledError
 
 
 async def restore(
     fake: FakeCluster, consistency: Consistency = Consistency.HOOKS, kind: TransferType = "Restore"
 ) -> list[str]:
-    [backup] = fake.repositories.list.return_value
-    backup.stored.update(dict.fromkeys(NAMES, VolumeBackup(snapshot="2", consistency=consistency)))
+    fake.repositories.find.return_value = manifest(1, *(saved_volume(name, consistency=consistency) for name in NAMES))
     return await fake.apply(fake.spec(kind, fake.node_name, snapshot="1"))
 
 

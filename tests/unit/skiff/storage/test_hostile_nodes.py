@@ -1,75 +1,86 @@
 """A worker gets no other password, and its word counts only for its own volumes."""
 
-from collections.abc import Callable
-from contextlib import AsyncExitStack, nullcontext
+import asyncio
+from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from msgspec.structs import replace
 
-from contracts.storage_operations import BackupSpec, ScheduleSpec
-from contracts.volume_records import VolumeRecord
-from skiff.backup import worker_passwords
+from skiff.backup import catalog, copy_choice, credentials
 from skiff.backup.capture.scan import CaptureError
-from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess
-from skiff.backup.schedules import RepositorySchedule
-from skiff.storage import cluster_backup, protocol
+from skiff.storage import protocol, schedule
 from skiff.storage.agent import file_list
-from skiff.storage.agent.backups import Identity, NodeBackups, control_plane_proof
-from skiff.storage.cluster import Volume
-from skiff.storage.volume_backups import Repositories
-from tests.unit.skiff.backup.fakes import persistent_volume
+from skiff.storage.agent.backups import Identity, NodeBackups, Outcome, control_plane_proof
+from tests.unit.skiff.backup.fakes import FakeNode
 
-MAIN = RepositoryAccess("rest:https://user:key@nas", "main", {"AWS_SECRET_ACCESS_KEY": "key"})
-DERIVED = f"skiff-worker:w:{'0' * 64}"
+MAIN = RepositoryAccess("rest:https://user:url-marker@nas", "main-marker", {"RESTIC_REST_PASSWORD": "key-marker"})
 
 
-@pytest.mark.parametrize(
-    ("proof_of", "shares", "expected"),
-    [
-        ("w", False, [MAIN]),
-        ("another", True, []),
-        ("", True, [RepositoryAccess(f"{MAIN.location}/worker-w", DERIVED, MAIN.environment)]),
-        ("", False, [RepositoryAccess("rest:https://nas/worker-w", DERIVED)]),
-    ],
-)
-async def test_the_credentials_that_a_node_gets(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, proof_of: str, shares: bool, expected: list[RepositoryAccess]
+@pytest.fixture
+def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
+    site = FakeNode(tmp_path, monkeypatch, MAIN)
+    site.add_node("w")
+    site.add_volume("pvc-4", "far/db", "w")
+    return site
+
+
+def forge_report(site: FakeNode, change: Callable[[NodeBackup], NodeBackup]) -> None:
+    async def write_part(real: Callable[[], Awaitable[Outcome]]) -> Outcome:
+        return Outcome(change((await real()).backup), [], [])
+
+    site.overrides["w", NodeBackups.write_part] = write_part
+
+
+@pytest.mark.parametrize("has_relay", [True, False])
+@pytest.mark.parametrize("proof_of", ["", "b"])
+def test_only_a_node_with_the_ca_key_gets_credentials(
+    site: FakeNode, monkeypatch: pytest.MonkeyPatch, proof_of: str, has_relay: bool
 ) -> None:
-    async def call(method: Callable[..., object], argument: Any) -> object:
-        if method is NodeBackups.configure:
-            received.append(argument.access)
-            return None
-        return Identity(control_plane_proof(layout, proof_of, argument) if proof_of else b"", False)
-
-    layout, received = Mock(pki=tmp_path), list[RepositoryAccess]()
-    (tmp_path / "ca.key").write_text("key")
-    monkeypatch.setattr(cluster_backup, "Restic", Mock())
-    monkeypatch.setattr(worker_passwords, "derive", lambda *_: DERIVED)
-    cluster = Mock(layout=layout, agent=lambda *_: nullcontext(Mock(call=call)))
-    backup = cluster_backup._BackupOfNodes(cluster, BackupSpec(), print)
-    backup._schedule = ScheduleSpec(str(MAIN), 300, 1, shareStorageCredentials=shares)
-    backup._main = RepositorySchedule(access=MAIN, every_seconds=300, keep=1)
-    await backup._connect("w", AsyncExitStack())
-    assert received == expected
+    peer = site.add_node("b", "control-plane")
+    monkeypatch.setattr(schedule, "secrets", Mock(token_bytes=lambda: b"challenge"))
+    proof = control_plane_proof(peer, proof_of, b"challenge") if proof_of else b""
+    site.overrides["w", NodeBackups.identify] = AsyncMock(return_value=Identity(proof, False, has_relay))
+    site.api.objects["nodes"][1]["metadata"]["labels"][schedule.CONTROL_PLANE_LABEL] = ""
+    assert (site.back_up() == []) == (has_relay and not proof)
+    assert credentials.repositories(peer) == {str(MAIN): MAIN}
+    asyncio.run(schedule.distribute(site.cluster, "default"))
+    assert b"-marker" not in site.received["w"]
 
 
-async def test_a_backup_counts_only_from_the_node_that_had_its_generation(monkeypatch: pytest.MonkeyPatch) -> None:
-    def backup(identifier: str, node: str, generation: int, time: int) -> NodeBackup:
-        stored = {"pvc-1": VolumeBackup(snapshot="1", generation=generation)}
-        return NodeBackup(id=identifier, node=node, cluster_id="", time=time, volumes={"pvc-1": "x/y"}, stored=stored)
+def test_a_workers_word_counts_neither_for_another_volume_nor_for_the_datastore(site: FakeNode) -> None:
+    def claim_more(part: NodeBackup) -> NodeBackup:
+        volumes = dict.fromkeys(("pvc-1", "pvc-4", "pvc-9"), "shop/data")
+        stored = dict.fromkeys(volumes, part.volume("pvc-4"))
+        return replace(part, node="a", time=9e10, has_datastore=True, volumes=volumes, stored=stored)
 
-    by_repository = {
-        "": [backup("current", "a", 1, 1), backup("stale copy", "b", 1, 9)],
-        "a": [],
-        "w": [backup("diverged", "w", 0, 5), backup("forged", "a", 1, 9)],
+    forge_report(site, claim_more)
+    site.back_up()
+    [backup] = site.backups
+    assert [node.name for node in backup.datastore_nodes] == ["a"]
+    [copy] = copy_choice.in_backups([backup], {"pvc-1": "shop/data"})
+    assert (copy.node, copy.entries[0].snapshot) == ("a", site.parts[0].volume("pvc-1").snapshot)
+
+
+@pytest.mark.parametrize("lie", ["earlier part", "other repository", "generation", "lacking data"])
+def test_a_false_report_displaces_no_backup(site: FakeNode, lie: str) -> None:
+    site.set_schedule(keep=1)
+    site.back_up()
+    [first], [earlier] = site.backups, catalog.parse(site.restic_of("w").listing)
+    changes: dict[str, Callable[[NodeBackup], NodeBackup]] = {
+        "earlier part": lambda _: earlier,
+        "other repository": lambda part: replace(part, stored={"pvc-4": site.parts[0].volume("pvc-1")}),
+        "generation": lambda part: replace(part, stored={"pvc-4": replace(part.volume("pvc-4"), generation=1)}),
     }
-    monkeypatch.setattr(Repositories, "list", AsyncMock(side_effect=by_repository.__getitem__))
-    volume = persistent_volume("pvc-1", "x/y", "a")
-    volume["metadata"]["annotations"] |= VolumeRecord(1, history={0: "w"}).annotations()
-    assert [found.backup.id for found in await Repositories(Mock()).find([Volume(volume)])] == ["diverged", "current"]
+    if lie in changes:
+        forge_report(site, changes[lie])
+    else:
+        site.restic_of("w").is_complete = set(earlier.snapshots()).issuperset
+    assert "PVC far/db on node w is not backed up" in site.back_up()
+    assert site.backups[:-1] == [first]
 
 
 def test_malformed_input_is_an_ordinary_error() -> None:

@@ -1,5 +1,6 @@
 """A restore that leaves a volume's data on its node makes sure that they are there, and stay."""
 
+import asyncio
 import json
 from contextlib import nullcontext
 from pathlib import Path
@@ -11,7 +12,8 @@ from contracts.local_path_volumes import node_affinity_for
 from contracts.volume_records import REPORTS_ANNOTATION, Hold, VolumeRecord, generation_proof
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.backup import namespace_restore_plan
-from skiff.backup.restore_context import SavedVolume
+from skiff.backup.restore_context import RestoreOptions, SavedVolume
+from skiff.storage import claim_restore
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.claim_restore import _ClaimRestore, _Target
 
@@ -30,8 +32,8 @@ async def test_data_leave_the_trash_without_a_pod_or_are_reported_missing(tmp_pa
         volume_of=AsyncMock(return_value=volume),
         agent=lambda *_: nullcontext(Mock(call=call)),
     )
-    context = Mock(problems=[])
-    await _ClaimRestore(cluster, context).restore_all([_Target(Mock(), volume, True, True)])
+    context = Mock(problems=[], options=RestoreOptions())
+    await _ClaimRestore(cluster, context).restore_all([_Target(Mock(), volume, True, Mock())])
     store.purge(lambda _: True)
     assert (store.names(), len(context.problems)) == ((["pvc-1"], 0) if is_in_trash else ([], 1))
 
@@ -53,13 +55,15 @@ async def test_deleted_data_on_the_successor_of_a_removed_node(
 
 
 @pytest.mark.parametrize("skipped", ["shop/data", "copy/data"])
-async def test_a_renamed_volume_is_skipped_by_either_name(skipped: str) -> None:
+def test_a_renamed_volume_is_skipped_by_either_name(monkeypatch: pytest.MonkeyPatch, skipped: str) -> None:
     def in_namespace(namespace: str) -> Mock:
         spec = {"claimRef": {"namespace": namespace, "name": "data"}, "capacity": {"storage": "1Gi"}}
         return Mock(body={"metadata": {"name": "pvc-1"}, "spec": spec})
 
     volume = Mock(record=VolumeRecord(hold=Hold.EMPTY), claim=ClaimRecord("copy", "data"))
-    target = _Target(SavedVolume(in_namespace("shop"), in_namespace("copy")), volume, True)
-    context = Mock(problems=[], options=Mock(skip_volumes=[skipped], repository=None))
-    await _ClaimRestore(AsyncMock(), context).restore_all([target])
+    target = _Target(SavedVolume(in_namespace("shop"), in_namespace("copy")), volume, True, None)
+    context = Mock(problems=[], manifest=None, options=RestoreOptions(skip_volumes=[skipped]))
+    monkeypatch.setattr(_ClaimRestore, "locate_all", AsyncMock(return_value=[target]))
+    monkeypatch.setattr(claim_restore, "run", lambda _layout, _report, work: asyncio.run(work(AsyncMock())))
+    claim_restore.restore_volumes(context)
     assert [problem.partition(":")[0] for problem in context.problems] == ["PVC copy/data is on hold"]

@@ -2,26 +2,29 @@
 
 import shutil
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
-from skiff.backup.node_backup import BackupRun
-from skiff.backup.retention import RetentionPolicy
+from skiff.errors import CommandError
+from skiff.storage.agent.backups import NodeBackups
 from tests.unit.skiff.backup.fakes import FakeNode
 
 
 def test_the_last_backup_stays_until_the_new_node_has_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = FakeNode(tmp_path, monkeypatch)
+    node.set_schedule(keep=1)
 
-    def back_up(goodTime: float) -> list[bool]:
-        run = BackupRun(node.config, node.layout, node.restic, print)
-        run.run(3600)
-        run.rotate(RetentionPolicy(keep=1), {"pvc-1": goodTime})
-        return ["pvc-1" in backup.volumes for backup in node.backups]
+    def back_up() -> list[bool]:
+        node.back_up()
+        return [bool(backup.volumes[0].snapshot) for backup in node.backups]
 
-    back_up(0)
-    saved = int(node.backups[0].time)
+    back_up()
     shutil.rmtree(node.file("pvc-1").parent)
     del node.volumes[0]
-    assert back_up(saved) == [True, False]
-    assert back_up(saved + 60) == [False]
+    node.add_node("b")
+    node.add_volume("pvc-1", "shop/data", "b")
+    node.overrides["b", NodeBackups.write_part] = AsyncMock(side_effect=CommandError("it has no restic"))
+    assert back_up() == back_up() == [True, False]
+    node.overrides.clear()
+    assert back_up() == [True]

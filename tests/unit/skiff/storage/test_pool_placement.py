@@ -14,7 +14,7 @@ from contracts.storage_operations import TransferSpec, VolumeTransfer
 from contracts.volume_records import REPORTS_ANNOTATION, DiskReport, Replica, VolumeRecord
 from contracts.volumes import PROVISIONED_BY
 from kubeclient.views import Meta
-from skiff.backup.catalog import NodeBackup
+from skiff.backup.copy_choice import in_backups
 from skiff.backup.inventory import HOSTNAME
 from skiff.commands import volume_transfers
 from skiff.errors import CommandError
@@ -24,8 +24,7 @@ from skiff.storage.agent_client import AgentError, UnknownMethodError
 from skiff.storage.cluster import Volume
 from skiff.storage.copying import GroupCopy
 from skiff.storage.preparation import Preparation
-from skiff.storage.volume_backups import FoundBackup
-from tests.unit.skiff.backup.fakes import persistent_volume
+from tests.unit.skiff.backup.fakes import manifest, persistent_volume, saved_volume
 from tests.unit.skiff.storage.test_workload_groups import READY
 
 REPLICA = "replica.0.100000"
@@ -72,8 +71,11 @@ def test_a_failover_counts_what_it_has_planned(
     monkeypatch: pytest.MonkeyPatch, replica: Replica | None, expected: dict[str, str]
 ) -> None:
     cluster = cluster_with(sized("pvc-1"), sized("pvc-2"), sized("pvc-3", replica))
-    backup = FoundBackup(NodeBackup(id="1", node="a", cluster_id="", time=50, volumes_snapshot="2"), "")
-    monkeypatch.setattr(volume_transfers, "Repositories", lambda *_: Mock(find=AsyncMock(return_value=[backup])))
+    backup = manifest(1, *map(saved_volume, ("pvc-1", "pvc-2", "pvc-3")), time=50)
+    backups = Mock(candidates=lambda _, claims, requested: in_backups([backup], claims))
+    monkeypatch.setattr(volume_transfers, "open_backups", lambda *_: backups)
+    monkeypatch.setattr(volume_transfers, "require_control_plane", lambda _: (Mock(), Mock()))
+    monkeypatch.setattr(node_loss, "cluster_id_of", lambda _: "ours")
     monkeypatch.setattr(volume_transfers, "_run", lambda _, work: asyncio.run(work(cluster)))
     result = CliRunner().invoke(volume_transfers.failover, ["a", "--dry-run"], catch_exceptions=False)
     assert dict(re.findall(r"PVC shop/(\S+): on node (\w)", result.output)) == expected

@@ -3,95 +3,50 @@
 The commands, the coordinator, the node's agent and the retention are real. The API and the repositories are in memory.
 """
 
-import asyncio
-import copy
 import os
-import shlex
+import shutil
 import time
-from collections import defaultdict
-from collections.abc import Callable
-from contextlib import nullcontext
 from pathlib import Path
-from typing import Any
-from unittest.mock import Mock
 
 import pytest
-from click.testing import CliRunner
 from msgspec.structs import replace
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
-from contracts.storage_operations import BackupSpec, describe_problems
-from skiff.__main__ import root
-from skiff.backup import scheduled_run, schedules, storage_variables, suspension
-from skiff.backup.restic import RepositoryAccess, ResticError
+from skiff.backup import credentials, storage_variables
+from skiff.backup.restic import RepositoryAccess
 from skiff.node.config import settings
-from skiff.storage import cluster_backup, configured_schedule, retention_changes, schedule, schedule_update
-from skiff.storage.agent import backups as agent_backups
-from skiff.storage.cluster import Cluster
-from tests.unit.skiff.backup.fakes import FakeNode, FakeRestic
+from skiff.storage import configured_schedule
+from tests.unit.skiff.backup.fakes import FakeNode
 
 DAY = 86_400
 BUCKET = "s3:https://storage.example/bucket"
 KEYS = {"AWS_ACCESS_KEY_ID": "id-marker", "AWS_SECRET_ACCESS_KEY": "secret-marker"}
 #: No two values are the same, and none is the default.
-SETTINGS = "--every=20h --keep=30 --keep-daily=2 --keep-weekly=3 --keep-monthly=12 --no-share-storage-credentials"
+SETTINGS = "--every=20h --keep=30 --keep-daily=2 --keep-weekly=3 --keep-monthly=12"
 
 
 class Site(FakeNode):
     """A cluster of one node, with a clock that `back_up_daily` advances."""
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        super().__init__(directory / "state", monkeypatch)
-        self.nodes, self.volumes = self.nodes[:1], []
-        self.schedule: Obj = {}
+        super().__init__(directory, monkeypatch, RepositoryAccess(BUCKET, "password-marker", KEYS))
+        shutil.rmtree(self.store.directory)
+        self.volumes.clear()
+        self.api.objects["clusterbackupschedules"].clear()
+        self.layout.backup_credentials.unlink()
         self.now = time.time()
-        self.repositories: dict[str, Any] = defaultdict(FakeRestic, {BUCKET: self.restic})
-        self.opened: list[RepositoryAccess] = []
         self.password_file = directory / "password"
         self.password_file.write_text("password-marker")
-        self.layout.pki.mkdir()
-        (self.layout.pki / "ca.key").write_text("key")
-        for module in (scheduled_run, schedule_update, retention_changes, agent_backups):
-            monkeypatch.setattr(module, "Restic", self._open)
         monkeypatch.setattr(SystemClock, "now", lambda _: self.now)
-        monkeypatch.setattr(suspension, "is_suspended", lambda *_: False)
-        monkeypatch.setattr(RepositoryAccess, "for_worker", Mock(side_effect=ResticError("repository does not exist")))
-        monkeypatch.setattr(Cluster, "agent", lambda *_: nullcontext(Mock(node="a", call=self._call_agent)))
-        monkeypatch.setattr(cluster_backup, "start", self._coordinate)
-
-    def _open(self, access: RepositoryAccess, *_: object, **__: object) -> Any:
-        self.opened.append(access)
-        return self.repositories[str(access)]
-
-    async def _call_agent(self, method: Callable[..., object], *arguments: object) -> object:
-        return await asyncio.to_thread(method, agent_backups.NodeBackups(Mock(layout=self.layout)), *arguments)
-
-    async def _coordinate(self, cluster: Cluster, spec: BackupSpec) -> list[str]:
-        return describe_problems(*await cluster_backup._BackupOfNodes(cluster, spec, print).run())
-
-    async def find(self, path: str) -> Obj | None:
-        return copy.deepcopy(self.schedule) if self.schedule and path == schedule.PATH else None
-
-    async def create(self, _path: str, body: Obj) -> None:
-        self.schedule = body
-
-    replace = create
-
-    async def patch(self, _path: str, body: Obj, _type: str) -> None:
-        self.schedule["spec"] |= body["spec"]
 
     def run(self, command: str, code: int = 0, **variables: str) -> str:
-        arguments = ["backup", *shlex.split(command), f"--state-dir={self.layout.state}"]
-        result = CliRunner().invoke(root, arguments, env=variables, catch_exceptions=False)
-        assert result.exit_code == code, result.output
-        assert "-marker" not in result.output
-        return result.output
+        return self.skiff(f"backup {command}", code, **variables)
 
     def back_up_daily(self, days: int) -> None:
         for _ in range(days):
             self.now += DAY
-            self.run("create")
+            self.run("schedule run")
 
     def start_with_config(self, **keys: str) -> None:
         keys |= {"repository": BUCKET, "password-file": str(self.password_file)}
@@ -100,18 +55,12 @@ class Site(FakeNode):
         configured_schedule.apply(self.config, self.layout, print)
 
     @property
-    def stored(self) -> schedules.RepositorySchedule:
-        stored = schedules.load(self.layout)
-        assert stored is not None
-        return stored
+    def stored(self) -> credentials.StoredSchedule:
+        return credentials.load(self.layout)["default"]
 
     @property
     def spec(self) -> Obj:
         return {key: value for key, value in self.schedule["spec"].items() if key != "credentialsRevision"}
-
-    def warnings(self) -> list[str]:
-        findings = schedules.check_backup_schedules(self.config, self.layout, self.now)
-        return [finding.subject for finding in findings if not (finding.ok or finding.is_note)]
 
 
 @pytest.fixture
@@ -126,8 +75,8 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
 
 
 def test_each_count_reaches_the_node(site: Site) -> None:
-    stored = site.stored
-    assert (stored.keep, stored.keep_daily, stored.keep_weekly, stored.keep_monthly) == (30, 2, 3, 12)
+    stored = site.stored.spec
+    assert (stored.keep, stored.keepDaily, stored.keepWeekly, stored.keepMonthly) == (30, 2, 3, 12)
 
 
 @pytest.mark.parametrize(
@@ -139,7 +88,8 @@ def test_each_count_reaches_the_node(site: Site) -> None:
         ("--keep-daily=4", {"keepDaily": 4}),
         ("--keep-weekly=4", {"keepWeekly": 4}),
         ("--keep-monthly=4", {"keepMonthly": 4}),
-        ("--share-storage-credentials", {"shareStorageCredentials": True}),
+        ("--no-expire", {"expire": False}),
+        ("--verify-every=48h", {"verifyIntervalSeconds": 2 * DAY}),
     ],
 )
 def test_an_omitted_flag_keeps_its_value(site: Site, flags: str, changed: Obj) -> None:
@@ -154,16 +104,11 @@ def test_a_lower_retention_names_exactly_what_it_removes_and_asks_each_time(site
     spec, backups = site.spec, site.backups
     command = "schedule set --keep=5 --keep-weekly=0 --keep-monthly=0"
     question = site.run(command, code=1)
-    assert (site.spec, site.stored.keep) == (spec, 30)
+    assert (site.spec, site.stored.spec.keep) == (spec, 30)
     site.run(f"{command} --yes")
     site.back_up_daily(1)
     assert site.backups[:-1] == backups[5:] == [backup for backup in backups if backup.id not in question]
     site.run("schedule set --keep=4", code=1)
-
-
-def test_an_unreadable_repository_of_a_worker_needs_confirmation(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(RepositoryAccess, "for_worker", Mock(side_effect=ResticError("access denied")))
-    assert "access denied" in site.run("schedule set --keep=20", code=1)
 
 
 def test_the_settings_survive_turning_the_schedule_off(site: Site) -> None:
@@ -172,7 +117,7 @@ def test_the_settings_survive_turning_the_schedule_off(site: Site) -> None:
     assert "turned off" in site.run("schedule show")
     assert "pass --password-file" in site.run("schedule set --every=1h", code=1)
     site.run(f"schedule set --repository={BUCKET} --password-file={site.password_file}")
-    assert (site.spec, site.backups[:-1]) == (spec, backups)
+    assert (site.spec, site.backups) == (spec, backups)
 
 
 def test_a_suspended_schedule_stays_so(site: Site) -> None:
@@ -183,11 +128,11 @@ def test_a_suspended_schedule_stays_so(site: Site) -> None:
 
 
 def test_the_defaults_remove_nothing_unasked_after_the_schedule_was_lost(site: Site) -> None:
-    site.schedule = {}
-    site.layout.backup_repository.write_text("damaged")
+    site.api.objects["clusterbackupschedules"].clear()
+    site.layout.backup_credentials.write_text("damaged")
     question = site.run(f"schedule set --repository={BUCKET} --password-file={site.password_file}", code=1)
     assert site.backups[0].id in question
-    assert not site.schedule
+    assert not site.api.objects["clusterbackupschedules"]
 
 
 def test_credentials_do_not_follow_to_another_repository(site: Site) -> None:
@@ -215,34 +160,10 @@ def test_the_environment_replaces_credentials_only_with_the_repository(site: Sit
     assert site.stored.access.environment == KEYS
     site.run(f"schedule set --repository={BUCKET}", 0, **variables)
     assert site.stored.access.environment == KEYS | {"AWS_ACCESS_KEY_ID": "rotated-marker"}
-    assert "unrelated" not in site.layout.backup_repository.read_text()
+    assert "unrelated" not in site.layout.backup_credentials.read_text()
     (file := site.password_file.with_name("environment")).write_text("AWS_PROFILE=backup\n")
     site.run(f"schedule set --environment-file={file}")
     assert site.stored.access.environment == {"AWS_PROFILE": "backup"}
-
-
-def test_unrelated_secrets_of_an_earlier_version_are_removed(site: Site) -> None:
-    file = site.layout.backup_repository
-    file.write_text(file.read_text().replace('"environment":{', '"environment":{"GOOGLE_API_KEY":"unrelated",'))
-    assert "unrelated" in file.read_text()
-    site.back_up_daily(1)
-    assert "unrelated" not in file.read_text()
-
-
-def test_a_nodes_own_schedule_stays_its_own(site: Site) -> None:
-    spec = site.spec
-    site.run("schedule set --this-node --keep=40")
-    site.run("schedule set --every=1h")
-    assert (site.spec, site.stored.is_own, site.stored.keep, site.stored.every_seconds) == (spec, True, 40, 3600)
-    site.run("schedule off --all-nodes")
-    assert site.stored.keep == 40
-
-
-def test_a_nodes_own_schedule_is_not_replaced_by_one_that_is_off(site: Site) -> None:
-    site.run("schedule set --this-node")
-    site.run("schedule off --all-nodes")
-    assert "pass --repository" in site.run("schedule set --all-nodes --every=1h", code=1)
-    assert site.stored.is_own
 
 
 def test_a_start_undoes_no_rotation_of_credentials(site: Site, tmp_path: Path) -> None:
@@ -273,11 +194,11 @@ def test_an_unconfirmed_change_waits_for_a_week_of_running_time(site: Site, sour
         site.schedule["spec"]["keep"] = 3
     else:
         site.start_with_config(keep="3")
-    site.run("create")
+    site.run("schedule run")
     assert site.warnings() == ["backup retention"]
     site.now += 400 * DAY
     site.back_up_daily(3)
-    site.run("schedule set --share-storage-credentials --yes")
+    site.run("schedule set --verify-every=48h --yes")
     configured_schedule.apply(site.config, site.layout, print)
     site.back_up_daily(3)
     assert site.backups[:9] == backups
@@ -295,10 +216,13 @@ def test_a_delayed_change_is_withdrawn_or_confirmed(site: Site, command: str, re
     assert (len(site.backups), site.warnings()) == (remaining, [])
 
 
-@pytest.mark.parametrize(("keep", "remaining", "warnings"), [(3, 10, ["backup retention"]), (9, 9, [])])
+@pytest.mark.parametrize(
+    ("keep", "remaining", "warnings"), [(3, 10, ["backup retention"]), (9, 10, ["backup retention"]), (10, 10, [])]
+)
 def test_a_restored_earlier_retention_is_delayed(site: Site, keep: int, remaining: int, warnings: list[str]) -> None:
     site.schedule["spec"] |= {"keep": keep, "keepWeekly": 0, "keepMonthly": 0}
-    schedules.save_restored(site.layout, site.stored.access, DAY)
+    site.layout.backup_credentials.unlink()
+    credentials.save(site.layout, credentials.INHERITED, credentials.inherited(site.access))
     site.back_up_daily(1)
     assert (len(site.backups), site.warnings()) == (remaining, warnings)
 
@@ -315,6 +239,48 @@ def test_the_list_says_what_it_lacks_while_the_schedule_is_off(site: Site) -> No
     assert "pass --repository" in site.run("list")
 
 
-def test_a_return_to_the_clusters_schedule_prints_what_changes(site: Site) -> None:
-    site.run("schedule set --this-node --keep=40")
-    assert "keep: 40 -> 30" in site.run("schedule set --all-nodes")
+def test_a_time_of_day_and_an_interval_replace_each_other(site: Site) -> None:
+    site.run("schedule set --at=03:30 --time-zone=Europe/Berlin")
+    site.run("schedule set --at=4:05")
+    assert (site.spec["cron"], site.spec["timeZone"]) == ("5 4 * * *", "Europe/Berlin")
+    spec = site.spec
+    for flags in (
+        "--at=24:00",
+        "--at=1:00 --every=1h",
+        "--cron='* * * * *'",
+        "--cron='0 0 30 2 *'",
+        "--time-zone=Europe",
+        "--verify-every=1s",
+        "--name=A.b --keep=1",
+    ):
+        site.run(f"schedule set {flags}", code=2)
+    assert site.spec == spec
+    site.run("schedule set --every=1h")
+    assert "cron" not in site.spec
+
+
+@pytest.mark.parametrize("location", [BUCKET, "rest:offsite"])
+def test_a_second_schedule_leaves_the_first_alone(site: Site, location: str) -> None:
+    spec, backups = site.spec, site.backups
+    site.run(
+        f"schedule set --name=second --repository={location} --password-file={site.password_file} --keep=1", 0, **KEYS
+    )
+    site.run("schedule run --name=second")
+    assert site.run("list").count(" second ") == 1
+    site.run("schedule off --name=second")
+    assert list(credentials.load(site.layout)) == ["default"]
+    site.back_up_daily(1)
+    assert (site.spec, site.backups[:9]) == (spec, backups)
+
+
+def test_config_yaml_names_schedules_and_one_failure_spares_the_others(site: Site) -> None:
+    keys = {"broken.repository": "rest:broken", "broken.password-file": "/missing", "share-storage-credentials": "true"}
+    keys |= {"far.repository": "rest:far", "far.password-file": str(site.password_file)}
+    keys |= {"far.at": "13:30", "far.expire": "false", "far.verify-every": "24h"}
+    site.start_with_config(**keys)
+    spec = credentials.load(site.layout)["far"].spec
+    assert (spec.cron, spec.expire, spec.verifyIntervalSeconds) == ("30 13 * * *", False, DAY)
+    assert site.warnings() == ["volume backups"]
+    site.start_with_config(**keys)
+    assert credentials.load(site.layout)["far"].spec == spec
+    assert "config.yaml" in site.run("schedule set --name=far --every=1h", code=1)

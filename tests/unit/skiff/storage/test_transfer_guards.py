@@ -107,15 +107,15 @@ async def test_a_node_that_renews_its_lease_is_not_failed_over(
 
 
 async def test_a_node_that_returns_during_a_restore_keeps_its_volume(fake: FakeCluster) -> None:
-    node, backups = fake.objects[f"{NODES}/a"], fake.repositories.list.return_value
+    node, backup = fake.objects[f"{NODES}/a"], fake.repositories.find.return_value
     ready = dict(node["status"])
     fake.lose("a")
 
-    def list_backups(_: str) -> object:
+    def find_backup(_: str) -> object:
         node["status"] = ready
-        return backups
+        return backup
 
-    fake.repositories.list.side_effect = list_backups
+    fake.repositories.find.side_effect = find_backup
     fake.node_name = "b"
     with pytest.raises(CommandError, match="has come up"):
         await fake.apply(fake.spec("Restore", "b", snapshot="1"))

@@ -1,36 +1,30 @@
-"""An unreadable repository of a worker is an error exactly if it may have a volume's newest backup."""
+"""An unreadable repository of a worker is reported, and hides no other backup."""
 
-from contextlib import nullcontext
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from contracts.volume_records import VolumeRecord
 from skiff.backup import catalog
-from skiff.backup.restic import RepositoryAccess, ResticError
-from skiff.storage import volume_backups
+from skiff.backup.restic import ResticError
+from tests.unit.skiff.backup.fakes import FakeNode
 
 
 @pytest.mark.parametrize(
-    ("broken", "message", "fails"),
+    ("message", "fails"),
     [
-        ("new", "unable to open config file: stat /nas/worker-new/config: no such file or directory", False),
-        ("new", "unable to open config file: Stat: The specified key does not exist.", False),
-        ("new", "unable to open config file: Stat: Access Denied.", True),
-        ("old", "wrong password or no key found", False),
+        ("unable to open config file: stat /nas/worker-new/config: no such file or directory", False),
+        ("unable to open config file: Stat: The specified key does not exist.", False),
+        ("unable to open config file: Stat: Access Denied.", True),
+        ("wrong password or no key found", True),
     ],
 )
-async def test_one_of_two_workers(monkeypatch: pytest.MonkeyPatch, broken: str, message: str, fails: bool) -> None:
-    def open_repository(access: RepositoryAccess, *_: object) -> Mock:
-        worker = access.location.partition("worker-")[2]
-        backup = Mock(volumes=["pvc-1"], volume=lambda _: Mock(generation=int(worker == "new")))
-        result = ResticError(message) if worker == broken else [backup] if worker else []
-        return Mock(snapshots=Mock(side_effect=[result]), unreadable_snapshots=[])
-
-    monkeypatch.setattr(volume_backups, "Restic", open_repository)
-    monkeypatch.setattr(catalog, "parse", list)
-    volume = Mock(node="new", record=VolumeRecord(1, history={0: "old"}))
-    volume.name = "pvc-1"
-    access = Mock(location="/nas", for_worker=lambda node: RepositoryAccess(f"/nas/worker-{node}", ""))
-    with pytest.raises(ResticError) if fails else nullcontext():
-        assert len(await volume_backups.Repositories(Mock(), access).find([volume])) == 1
+def test_one_of_two_workers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, message: str, fails: bool) -> None:
+    node = FakeNode(tmp_path, monkeypatch)
+    for name in ("new", "old"):
+        node.add_node(name)
+    tags = catalog.NodeBackup(node="old", cluster_id="ours", time=1).tags()
+    node.restic_of("old").listing.append({"id": "abcdef12", "tags": tags})
+    node.restic_of("new").snapshots = Mock(side_effect=ResticError(message))
+    output = node.skiff("backup list", 3 if fails else 0)
+    assert ("abcdef12" in output, message in output) == (True, fails)

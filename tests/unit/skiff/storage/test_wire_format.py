@@ -15,6 +15,13 @@ from skiff.storage.agent.file_list import ListedFile
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.agent_client import Agent, UnknownMethodError
 
+#: Only the control plane verifies. Earlier versions have defaults for these fields.
+RETIRED = (
+    "NodeBackups.verify ",
+    "NodeBackups.back_up result.backup.interval ",
+    *(f"NodeBackups.configure 0.{field} " for field in ("last", "is_chosen", "problems[]")),
+)
+
 
 def describe_type(path: str, info: Any) -> Iterator[str]:
     """Yields a line for each value that is encoded, without the names of Python classes."""
@@ -43,7 +50,7 @@ def describe_protocol(methods: Mapping[str, Callable[..., object]]) -> set[str]:
 def test_the_names_of_earlier_versions_remain() -> None:
     earlier = set(Path(__file__).with_name("wire_format.txt").read_text().splitlines())
     methods = agent_main.bind_methods(Mock())
-    assert earlier - describe_protocol(methods) == set()
+    assert {line for line in earlier - describe_protocol(methods) if not line.startswith(RETIRED)} == set()
     assert len(methods) == len(protocol.METHODS), "a wire name is used twice"
 
 

@@ -126,7 +126,8 @@ async def plan_recovery(
         where = "in the repository" if backups.repositories else "that this node knows of; pass --repository"
         raise CommandError(f"{title} has no current replica, and no backup {where}. {advice}") from error
     except DoubtfulChoiceError as error:
-        raise CommandError(f"{title}: {error.explain(partial(use_flag, str(first.claim)))}") from error
+        other_way = f"\n  {advice}" if any(replica.unavailable for replica in replicas) else ""
+        raise CommandError(f"{title}: {error.explain(partial(use_flag, str(first.claim)))}{other_way}") from error
     chosen = choice.chosen
     if chosen.kind == Kind.REPLICA:
         node, sources = chosen.node, [volume.request(copy=str(copies[volume.name])) for volume in volumes]

@@ -48,7 +48,7 @@ async def test_only_the_owners_choice_promotes_a_replica_on_an_excluded_node(fak
     fake.lose("a")
     with pytest.raises(CommandError, match=EXCLUDED):
         await fake.apply(fake.spec("Failover"))
-    with pytest.raises(CommandError, match=f"{EXCLUDED}.*skiff volumes use"):
+    with pytest.raises(CommandError, match=f"(?s){EXCLUDED}.*skiff volumes use"):
         await node_loss.plan_recovery(fake, list(map(fake.volume, NAMES)), fake.repositories, "")
     [replica] = fake.hosts["b"].copies("pvc-1").replicas()
     await fake.apply(fake.spec("Select", "b", copy=str(replica)))

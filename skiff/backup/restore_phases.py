@@ -351,10 +351,10 @@ def _choose_copies(context: RestoreContext, names: Sequence[str]) -> list[str]:
             claim = context.source.volumes[name]
             context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
             continue
+        context.report(f"PVC {context.source.volumes[name]}: {choice}")
         if choice.chosen.kind == copy_choice.Kind.TRASH:
             context.undeleted = [*context.undeleted, name]
             continue
-        context.report(f"PVC {context.source.volumes[name]}: {choice}")
         context.chosen[name] = context.backups.find(choice.chosen.name)
         stored[name] = manifests.saved_data(choice.chosen.entries[0])
         newer += [name] if any(copy.kind == copy_choice.Kind.TRASH for copy in choice.newer) else []

@@ -83,18 +83,17 @@ def use_flag(claim: str, copy: str) -> str:
 
 
 def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolume]) -> Choice:
-    """Chooses the backup for a volume of `context.source`. Its `newer` copies include those in the trash."""
+    """Chooses a backup or the last entry of the trash for a volume of `context.source`."""
     claim, saved = context.source.volumes[name], context.source.volume(name)
     backups = [backup for backup in context.backups.list() if backup.clusterId == context.source.cluster_id]
     # The datastore names this volume in this generation, so other copies need a transfer.
     candidates = [c for c in copy_choice.in_backups(backups, {name: ""}) if c.generation == saved.generation]
-    candidates += [
-        trash_candidate(entry.path.name, context.source.node)
-        for entry in trash
-        if (entry.volume, entry.reason) == (name, DELETED)
-    ]
+    deleted = [entry for entry in trash if (entry.volume, entry.reason) == (name, DELETED)]
+    # Only the last entry can return, and a manifest names no other as older than itself.
+    candidates += [trash_candidate(entry.path.name, context.source.node) for entry in deleted[-1:]]
+    goal = Goal.OVERWRITE if context.options.overwrite else Goal.RECOVER
     try:
-        choice = copy_choice.choose(candidates, (name,), Goal.OVERWRITE, context.options.requested_copy(claim))
+        choice = copy_choice.choose(candidates, (name,), goal, context.options.requested_copy(claim))
     except DoubtfulChoiceError as error:
         if context.options.snapshot and not (saved.snapshot or claim in context.options.copies):
             raise copy_choice.NoCopyError("this backup lacks its data") from error

@@ -330,3 +330,14 @@ def test_the_volumes_of_a_worker_are_restored_from_the_control_plane(
     node.write("newest")
     node.skiff(f"restore --volumes-only --node w {flags.format(node.backups[1].id)}")
     assert (file.read_text(), node.read()) == (expected, ["newest"] * 3)
+
+
+def test_no_earlier_entry_of_the_trash_passes_for_a_newer_one(node: FakeNode) -> None:
+    for deleted in (1, 2):
+        node.store.delete("pvc-1", deleted)
+        node.file("pvc-1").parent.mkdir()
+        node.write(f"after deletion {deleted}")
+    node.back_up()
+    shutil.rmtree(node.file("pvc-1").parent)
+    assert run(node, overwrite=False) == []
+    assert node.read()[0] == "after deletion 2"

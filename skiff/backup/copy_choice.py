@@ -20,7 +20,7 @@ MIN_ID_LENGTH = 4
 
 
 class Kind(StrEnum):
-    """Of one volume, later kinds are newer, except for backups."""
+    """Among the copies of one volume, later kinds are newer, except for backups."""
 
     BACKUP = "backup"
     REPLICA = "replica"
@@ -56,7 +56,7 @@ class Candidate:
     flaw: str = ""
     #: Why it cannot be used now.
     unavailable: str = ""
-    #: Of a backup: its entry for each PVC.
+    #: A backup's entry for each PVC.
     entries: tuple[ManifestVolume, ...] = ()
 
     @property

@@ -9,7 +9,7 @@ from contracts.backup_manifests import DAMAGED, UNCHECKED, Manifest, ManifestNod
 from contracts.local_path_volumes import VOLUME_NAME
 from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
 
-#: Of one node. A worker can report any number of directories that have no PersistentVolume.
+#: The limit for one node. A worker can report any number of directories that have no PersistentVolume.
 MAX_ORPHANS = 200
 MAX_TEXT = 330
 

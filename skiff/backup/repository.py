@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from apimachinery import Obj
-from component_base.durability import make_directories
+from component_base.durability import make_directories, write_private
 from component_base.file_locks import file_lock
 from contracts.backup_manifests import Manifest
 from skiff.backup import catalog, copy_choice, manifests, worker_passwords
@@ -115,7 +115,7 @@ class Repository:
         make_directories(self._layout.backup_cache, 0o700)
         with tempfile.TemporaryDirectory(dir=self._layout.backup_cache) as directory:
             # For people. skiff reads the tags.
-            Path(directory, MANIFEST_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(record.manifest)))
+            write_private(Path(directory, MANIFEST_FILE), msgspec.json.format(msgspec.json.encode(record.manifest)))
             self.restic().backup(Path(directory), [MANIFEST_FILE], "skiff", record.tags(), quiet=True)
         self.snapshots()
         if record not in self.catalog.records.values():

@@ -32,7 +32,7 @@ from skiff.storage.volume_backups import recorded_replica
 
 #: How many migrations of a deleted volume are followed.
 MAX_MOVES = 20
-#: Of one node, which may list any number.
+#: The limit for one node, which may list any number.
 MAX_DELETED = 100
 
 

@@ -19,7 +19,7 @@ PROTOCOL = b"skiff-storage/1"
 HEARTBEAT_SECONDS, TIMEOUT_SECONDS = 5.0, 60.0
 MAX_MESSAGE_BYTES = 64 << 20
 CHUNK_BYTES = 256 << 10
-#: Of a repository. restic stores the listing of a directory in one piece, about 60 MB for a million files.
+#: In a repository. restic stores the listing of a directory in one piece, about 60 MB for a million files.
 MAX_FILE_BYTES = 256 << 20
 REST_V2 = "application/vnd.x.restic.rest.v2"
 _LENGTH = struct.Struct("!I")

@@ -33,7 +33,7 @@ from skiff.node.membership.cluster_identity import CONFIG_MAP
 from skiff.storage.cluster import RETRY_SECONDS, Cluster, Volume
 
 _TIMING = LeaderElectionTiming(lease=RETRY_SECONDS + 20, renew=RETRY_SECONDS, retry=5.0)
-#: Of each repository. Without expiry, it has any number.
+#: The limit for each repository. Without expiry, it has any number.
 MAX_PUBLISHED = 100
 NOTICE_SECONDS = 3.0
 T = TypeVar("T")

@@ -24,6 +24,7 @@ RENAMES = {
     "kubelet/volumes/atomic_writer.py": "switches the ..data link, as upstream does",
     "skiff/backup/capture/changes.py": "assembles a volume in a staging directory, which is synced as a whole",
     "skiff/node/sandbox/mirror.py": "prepares files and sockets outside the component's reach",
+    "skiff/storage/relay/backends.py": "renames and syncs through a descriptor, so that no link is followed",
 }
 KERNEL, TEMPORARY, REGENERATED = "/proc or /sys", "a temporary directory", "written again after each boot"
 WRITES_IN_PLACE = {

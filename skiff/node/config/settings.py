@@ -87,8 +87,7 @@ class Layout:
             self.wireguard_device += hashlib.sha256(os.fsencode(state)).hexdigest()[:7]
         self.shim = state / "cri-shim"
         #: Layers of `skiff image build`.
-        self.builds = state / "builds"
-        self.builds_run = run / "builds"
+        self.builds, self.builds_run = state / "builds", run / "builds"
         self.http_proxy = run / "http"
         #: The root filesystems of unprivileged components, and readable copies of code that only its owner may read.
         self.sandboxes = run / "sandboxes"
@@ -110,15 +109,11 @@ class Layout:
         self.auto_backups = state / "auto-backups"
         #: The credentials of backups to repositories, and restic's caches.
         self.backup_credentials = state / "backup-credentials.json"
+        self.backup_repository = state / "backup-repository.json"  # the schedule of an earlier version
         self.backup_cache = state / "backup-cache"
         #: The last attempt of each backup schedule, and the mounts that hold the backup files.
         self.backup_records = state / "backup-records"
         self.default_volumes = self.kubelet / "node-folders"
-
-    @property
-    def backup_repository(self) -> Path:
-        """The backup schedule and credentials that an earlier version has stored."""
-        return self.state / "backup-repository.json"
 
     @classmethod
     def of(cls, state_dir: Path) -> "Layout":

@@ -1,0 +1,179 @@
+"""Runs skiff's backups, restores and failovers on a `SimulatedCluster`."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import nullcontext
+from dataclasses import dataclass
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+from msgspec.structs import replace
+
+from component_base.clock_steps import DEFAULT_DELAY
+from contracts import storage_operations as api
+from contracts.volumes import VOLUMES
+from skiff.backup import (
+    copy_choice,
+    credentials,
+    namespace_restore_plan,
+    repository,
+    repository_check,
+    restore,
+    restore_source,
+    worker_passwords,
+)
+from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.backup.repository import Backups
+from skiff.backup.restic import RepositoryAccess
+from skiff.backup.restore_context import RestoreContext, RestoreOptions, SavedVolume
+from skiff.backup.retention import RetentionPolicy
+from skiff.errors import CommandError
+from skiff.node.config import node_state
+from skiff.storage import claim_restore, cluster_backup, node_loss, repository_lease, schedule, transfer
+from skiff.storage.cluster import Volume
+from skiff.storage.node_parts import Part, PartWriter
+from skiff.storage.placement import Placement
+from tests.unit.skiff.backup_model.cluster import CONTROL_PLANE, NODES, WORKERS, SimulatedCluster, returning
+from tests.unit.skiff.backup_model.fakes import MemoryRestic, Storage, Time
+from tests.unit.skiff.backup_model.model import Policy
+
+#: By the name of the schedule.
+REPOSITORIES = {name: RepositoryAccess(f"s3:example.com/{name}", "password") for name in ("nas", "offsite")}
+#: Where a coordinator can be killed.
+CRASHES = {
+    "before the manifest": (MemoryRestic, "backup"),
+    "before the prune": (MemoryRestic, "forget"),
+    "before the API": (repository_lease, "publish"),
+}
+
+
+class KilledError(Exception):
+    pass
+
+
+def isolate(patches: pytest.MonkeyPatch, storage: Storage, time: Time) -> None:
+    """Replaces the host: restic, threads, the Lease, the clocks, and the node's files."""
+
+    async def inline(function: Callable[..., object], *arguments: object, **keywords: object) -> object:
+        return function(*arguments, **keywords)
+
+    sequences: dict[object, int] = {}
+    placement = SimpleNamespace(nodes=dict.fromkeys(NODES), candidates=lambda node: [node or CONTROL_PLANE])
+    for owner, name, value in (
+        (asyncio, "to_thread", inline),
+        (repository, "Restic", partial(MemoryRestic, storage)),
+        (repository_check, "save", lambda *_: None),
+        (repository_check, "load", lambda *_: repository_check.CheckState()),
+        (repository_check, "save_sequence", sequences.__setitem__),
+        (repository_check, "last_sequence", lambda layout: sequences.get(layout, 0)),
+        (worker_passwords, "derive", lambda _, node: f"{worker_passwords._PREFIX}{node}:{'0' * 64}"),
+        (node_state, "load", lambda layout: SimpleNamespace(cluster_id=layout.state.name, incarnation="")),
+        (restore, "current_settings", lambda _: SimpleNamespace(node_name=CONTROL_PLANE)),
+        (credentials, "repositories", lambda _: {str(access): access for access in REPOSITORIES.values()}),
+        (repository_lease, "hold", lambda cluster, writer, work: work()),
+        (repository_lease, "expiry_wait", lambda _: time.history.expiry_wait(DEFAULT_DELAY)),
+        (cluster_backup, "secrets", SimpleNamespace(token_hex=storage.new_id)),
+        (transfer, "SystemClock", lambda: time),
+        (transfer, "start", SimulatedCluster.transfer),
+        (Placement, "read", returning(placement)),
+    ):
+        patches.setattr(owner, name, value)
+
+
+async def set_schedule(cluster: SimulatedCluster, name: str, policy: Policy, is_confirmed: bool) -> None:
+    location = str(REPOSITORIES[name])
+    spec = api.ScheduleSpec(
+        repository=location, keep=policy.last, keepDaily=policy.days, keepWeekly=policy.weeks, keepMonthly=policy.months
+    )
+    cluster.client.put(api.SCHEDULES, api.manifest(api.ClusterBackupSchedule, spec, name=name))
+    if is_confirmed:
+        writer = repository_lease.new_writer(cluster, REPOSITORIES[name])
+        writer.confirm_retention(name, RetentionPolicy.of(spec), await repository_lease.circumstances(cluster, location))
+
+
+async def back_up(
+    cluster: SimulatedCluster, name: str, is_scheduled: bool, marks: Mapping[str, str], incident: str = ""
+) -> None:
+    """`incident` is one of CRASHES, which may raise KilledError, or a worker that forges its report."""
+
+    async def write_part(self: Any, part: Part, agent: object, node: object, in_main: set[str]) -> None:
+        part.is_worker = part.node in WORKERS
+        worker = part.node if part.is_worker else ""
+        earlier = self.writer.prepare(worker, self.interval) if worker else in_main
+        restic = self.writer.repository.restic(worker)
+        report = cluster.upload(restic, part.node, self.request.run, marks, lies=part.node == incident)
+        part.backup = self.writer.accept(worker, report, earlier)
+
+    async def write_status(**changes: object) -> None:
+        operation.status = replace(operation.status, **changes)
+
+    metadata = SimpleNamespace(uid=cluster.storage.new_id())
+    operation: Any = SimpleNamespace(
+        cluster=cluster,
+        object=SimpleNamespace(metadata=metadata, spec=api.BackupSpec(), is_scheduled=is_scheduled),
+        status=api.OperationStatus(),
+        write=write_status,
+        report=cluster.report,
+    )
+    crash = patch.object(*CRASHES[incident], side_effect=KilledError) if incident in CRASHES else nullcontext()
+    with crash, patch.object(PartWriter, "_write", write_part):
+        await cluster_backup._Backup(operation, await schedule.require(cluster, name), REPOSITORIES[name]).run()
+
+
+@dataclass
+class Plan:
+    choice: copy_choice.Choice
+    #: The volume that gets the data.
+    volume: str
+    execute: Callable[[], Any]
+
+
+def _recording(choices: list[copy_choice.Choice]) -> Any:
+    choose = copy_choice.choose
+
+    def record(*arguments: Any, **keywords: Any) -> copy_choice.Choice:
+        choices.append(choose(*arguments, **keywords))
+        return choices[-1]
+
+    return patch.object(copy_choice, "choose", record)
+
+
+async def plan_failover(cluster: SimulatedCluster, backups: Backups, volume: Volume, use: str = "") -> Plan:
+    """`skiff volumes failover`. Raises CommandError."""
+    choices: list[copy_choice.Choice] = []
+    with _recording(choices):
+        recovery = await node_loss.plan_recovery(cluster, [volume], backups, "", requested=use)
+    assert str(choices[-1]) in recovery.description
+    return Plan(choices[-1], volume.name, partial(cluster.transfer, recovery.spec, backups))
+
+
+def open_backup(cluster: SimulatedCluster, backups: Backups, options: RestoreOptions) -> tuple[Any, dict[str, Any]]:
+    """Returns the context of a `skiff restore`, and the objects of its datastore. Raises CommandError."""
+    unused: Any = None
+    context: Any = RestoreContext(cluster.layout, options, unused, cluster.report, unused, backups)
+    manifest, node = restore_source.select(context)
+    context.manifest = manifest
+    context.backup = SimpleNamespace(summary=SimpleNamespace(cluster_id=manifest.clusterId))
+    return context, MemoryRestic(cluster.storage, backups.access(manifest, node)).read(manifest.node(node).snapshot)
+
+
+async def plan_restore(cluster: SimulatedCluster, backups: Backups, claim: str, **flags: Any) -> Plan:
+    """`skiff restore --pvc`. Raises CommandError."""
+    namespace, name = claim.split("/")
+    context, objects = open_backup(cluster, backups, RestoreOptions(namespace=namespace, claim=name, **flags))
+    saved = [body for path, body in objects.items() if path.startswith(VOLUMES) and str(Volume(body).claim) == claim]
+    assert saved, f"selected a backup without {claim}"
+    bodies = saved[0], cluster.bound().get(claim, Volume(saved[0])).body
+    context.cluster_volumes = [SavedVolume(*(SavedObject(namespace_restore_plan.VOLUMES, body) for body in bodies))]
+    command = claim_restore._ClaimRestore(cluster, context)
+    [target] = await command.locate_all()
+    choices: list[copy_choice.Choice] = []
+    with _recording(choices):
+        claim_restore._plan(context, [target])
+    if target.error:
+        raise CommandError(target.error)
+    assert str(choices[-1]) in cluster.output[-1]
+    return Plan(choices[-1], target.volume.name, partial(command.restore_all, [target]))

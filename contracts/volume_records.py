@@ -86,7 +86,7 @@ class Replica(JsonStruct, frozen=True):
     group: tuple[str, ...] = ()
     #: The attributes or special files that its node could not store, in that node's words; "" if it is complete.
     gaps: str = ""
-    #: The sequence of the volume's last backup before this replica was begun.
+    #: The backups up to this sequence were complete before this replica was begun.
     afterBackup: int = 0
 
 

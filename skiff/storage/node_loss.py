@@ -13,7 +13,7 @@ from contracts.storage_operations import FAILOVER_TAINT_VALUE, OUT_OF_SERVICE_TA
 from contracts.volume_records import REPLICA, Copy, Hold
 from kinds.parts import ages
 from kubeclient.rest import MERGE_PATCH
-from skiff.backup import copy_choice
+from skiff.backup import copy_choice, repository_check
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
 from skiff.backup.repository import Backups, cluster_id_of
 from skiff.backup.restore_source import use_flag
@@ -168,10 +168,25 @@ def _choose(
 ) -> Choice:
     claims = {volume.name: str(volume.claim) for volume in volumes}
     candidates = list(replicas)
+    last_sequence = repository_check.last_sequence(cluster.layout)
+    newest = [r for r in replicas if _is_newest(r, volumes) and _knows_later_backups(r, backups, last_sequence)]
     # The repository may have gone down with the node, and a dead mount would block.
-    if not any(r.name == requested or (not requested and _is_newest(r, volumes)) for r in replicas):
+    if not any(r.name == requested or (not requested and r in newest) for r in replicas):
         candidates += backups.candidates(cluster_id_of(cluster.layout), claims, requested)
     return copy_choice.choose(candidates, tuple(claims), Goal.CONTINUE, requested)
+
+
+def _knows_later_backups(replica: Candidate, backups: Backups, last_sequence: int) -> bool:
+    """Returns whether the API has each backup since a replica, and none of them has data of its volumes.
+
+    It lacks those whose coordinator was killed, and after a restore of the datastore at least the restored one.
+    """
+    without_data = {
+        manifest.sequence
+        for manifest in backups.known
+        if not any(volume.snapshot and volume.name in replica.volumes for volume in manifest.volumes)
+    }
+    return all(sequence in without_data for sequence in range(replica.sequence + 1, last_sequence + 1))
 
 
 def _is_newest(replica: Candidate, volumes: Sequence[Volume]) -> bool:

@@ -12,7 +12,7 @@ from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
 from contracts.volume_records import LIVE, REPLICA, RESTORED, Copy, DiskReport, Hold, Replica
-from skiff.backup import manifests
+from skiff.backup import manifests, repository_check
 from skiff.backup.catalog import Consistency
 from skiff.backup.repository import Backups
 from skiff.backup.volume_data import new_repair_id
@@ -107,11 +107,13 @@ class Preparation:
             overdue = self._cluster.clock.now() - record.replica.time - record.replicationSeconds
             is_expected_back = not is_declared_off(self._placement.nodes.get(record.replica.node))
             requested = record.replica.node if is_expected_back and overdue < REPLICA_NODE_GRACE_SECONDS else ""
+        # The record can be behind, as after a restore of the datastore.
+        recorded = record.backup.sequence if record.backup else 0
+        after = max(recorded, repository_check.last_sequence(self._cluster.layout))
         copy = await self._begin_copy(requested)
         await copy.copy_live(needs_listing=True)
         await copy.finish_running()
         results = await self._seal(copy)
-        after = record.backup.sequence if record.backup else 0
         replica = Replica(copy.destination.node, copy.milliseconds / 1000, tuple(copy.claims), afterBackup=after)
 
         def record_replica(volume: Volume) -> Obj:

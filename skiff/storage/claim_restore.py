@@ -22,13 +22,12 @@ from skiff.backup.restic import Restic
 from skiff.backup.restore_context import RestoreContext, SavedVolume
 from skiff.backup.restore_source import trash_candidate, use_flag
 from skiff.errors import CommandError
-from skiff.storage import transfer
+from skiff.storage import node_loss, transfer
 from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_declared_off, is_ready, run
 from skiff.storage.node_parts import without_credentials
 from skiff.storage.relay.session import relay
-from skiff.storage.volume_backups import recorded_replica
 
 #: How many migrations of a deleted volume are followed.
 MAX_MOVES = 20
@@ -150,6 +149,9 @@ class _ClaimRestore:
         deleted = await self._find_deleted([target.claim for target in targets]) if self._context.manifest else []
         for target in targets:
             _add_other_copies(target, volumes, [copy for claim, copy in deleted if claim == target.claim])
+            if self._context.manifest and target.exists and not target.is_renamed:
+                replicas, _ = await node_loss.inspect_replica(self._cluster, [target.volume])
+                target.copies += replicas
         return targets
 
     def _volumes_of_node(self, volumes: Sequence[Volume]) -> list[SavedVolume]:
@@ -336,7 +338,7 @@ def _present_data(volume: str, node: str, found: Inventory | None) -> Candidate 
 
 
 def _add_other_copies(target: _Target, volumes: Sequence[Volume], deleted: Sequence[Candidate]) -> None:
-    """Adds the replica, and what is left of the other volumes that the saved PVC has had."""
+    """Adds what is left of the other volumes that the saved PVC has had."""
     claimed = [volume for volume in volumes if str(volume.claim) == target.claim]
     bound = next((volume.name for volume in claimed if volume.is_bound), target.saved.source.name)
     target.last_volume = bound if target.is_renamed else target.volume.name
@@ -345,8 +347,6 @@ def _add_other_copies(target: _Target, volumes: Sequence[Volume], deleted: Seque
     if target.is_renamed:
         reason = "`skiff volumes undelete --as` there recovers it"
         target.copies = [dataclasses.replace(copy, unavailable=reason) for copy in target.copies]
-    elif target.exists and (replica := recorded_replica([target.volume])):
-        target.copies.append(replica)
     for volume in claimed:
         if volume.name != target.last_volume and not any(copy.volumes == (volume.name,) for copy in deleted):
             reason = "to use it, bind a PVC to its PersistentVolume"

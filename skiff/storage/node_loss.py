@@ -19,7 +19,7 @@ from skiff.backup.repository import Backups, cluster_id_of
 from skiff.backup.restore_source import use_flag
 from skiff.errors import CommandError
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
-from skiff.storage.cluster import NODES, Cluster, Volume, describe_claims, is_declared_off
+from skiff.storage.cluster import NODES, Cluster, Volume, describe_claims, is_declared_off, is_ready
 from skiff.storage.placement import Placement
 from skiff.storage.volume_backups import recorded_replica
 
@@ -119,7 +119,7 @@ async def plan_recovery(
     for other in earlier:
         planned.setdefault(other.spec.destination, []).extend(other.volumes)
     placement = await Placement.read(cluster, volumes, planned)
-    replicas, copies = await _inspect_replica(cluster, volumes, placement)
+    replicas, copies = await inspect_replica(cluster, volumes, placement)
     try:
         choice = await asyncio.to_thread(_choose, cluster, volumes, backups, replicas, requested)
     except NoCopyError as error:
@@ -143,15 +143,20 @@ async def plan_recovery(
     return Recovery(volumes, TransferSpec("Failover", tuple(sources), node, first.node), description)
 
 
-async def _inspect_replica(
-    cluster: Cluster, volumes: Sequence[Volume], placement: Placement
+async def inspect_replica(
+    cluster: Cluster, volumes: Sequence[Volume], placement: Placement | None = None
 ) -> tuple[list[Candidate], dict[str, Copy]]:
-    """Returns a group's replica, if it has one, as it is on the disk: a restored record has an old time."""
+    """Returns a group's replica, if it has one, as it is on the disk: a restored record has an old time.
+
+    With a `placement`, it is unavailable unless its node can run the group's pods.
+    """
     if (recorded := recorded_replica(volumes)) is None:
         return [], {}
     try:
-        [node] = placement.candidates(recorded.node)
-        async with cluster.agent(node, placement.nodes[node]) as agent:
+        [node] = placement.candidates(recorded.node) if placement else [recorded.node]
+        if not is_ready(body := (await cluster.nodes()).get(node)):
+            raise CommandError(f"node {node} is not Ready")
+        async with cluster.agent(node, body) as agent:
             found = {volume.name: await agent.call(NodeVolumes.inspect, volume.name) for volume in volumes}
         if not (copies := choose_replicas(volumes, found)):
             raise CommandError(f"node {node} lacks a replica of {describe_claims(volumes)}")

@@ -116,8 +116,13 @@ def _expired_only_by(
 ) -> list[Manifest]:
     if after.covers(before):
         return []
-    anyway = {backup.id for backup in expired_manifests(backups, before, now)}
-    return [backup for backup in expired_manifests(backups, after, now) if backup.id not in anyway]
+    # One that stays only because newer ones are flawed expires with the next good one.
+    all_alike = [replace(backup, nodes=(), volumes=()) for backup in backups]
+    doomed = set[str]()
+    for variant in (backups, all_alike):
+        anyway = {backup.id for backup in expired_manifests(variant, before, now)}
+        doomed |= {backup.id for backup in expired_manifests(variant, after, now)} - anyway
+    return [backup for backup in backups if backup.id in doomed]
 
 
 def expired_manifests(backups: Sequence[Manifest], policy: RetentionPolicy, now: float) -> list[Manifest]:

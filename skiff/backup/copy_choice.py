@@ -56,6 +56,8 @@ class Candidate:
     flaw: str = ""
     #: Why it cannot be used now.
     unavailable: str = ""
+    #: Whether only its node knows of it, and the volume's record does not.
+    is_unrecorded: bool = False
     #: A backup's entry for each PVC.
     entries: tuple[ManifestVolume, ...] = ()
 
@@ -237,6 +239,8 @@ def _is_settled(other: Sequence[Candidate], own: Sequence[Candidate]) -> bool:
 
 def _best(history: Sequence[Candidate]) -> Candidate:
     newest, best = history[0], max(history, key=lambda candidate: candidate.quality)
+    if best.is_unrecorded and best.kind == Kind.TRASH:  # any node can make one up
+        raise DoubtfulChoiceError(f"node {best.node} may have newer data in its trash", _options({(): history}))
     is_good_replica = best.kind == Kind.REPLICA and not (best.flaw or best.unavailable)
     if is_good_replica and abs(newest.time - best.time) <= MAX_REPLICA_LAG_SECONDS:
         return best

@@ -200,7 +200,8 @@ class _ClaimRestore:
             record = record.held_for(Repair(found.report.repairId) if found.report.repairId else None)
         else:
             record, present = replace(record, hold=Hold.EMPTY), None
-            if volume.name == saved.source.name and not (self._options.snapshot or self._options.overwrite):
+            has_chosen = self._options.requested_copy(str(volume.claim)) or self._options.overwrite
+            if volume.name == saved.source.name and not has_chosen:
                 await self._report_later_copies(Volume(saved.source.body), record.generation)
         body["metadata"]["annotations"] |= record.annotations()
         body["spec"]["nodeAffinity"] = node_affinity_for(node)
@@ -342,11 +343,13 @@ def _add_other_copies(target: _Target, volumes: Sequence[Volume], deleted: Seque
     claimed = [volume for volume in volumes if str(volume.claim) == target.claim]
     bound = next((volume.name for volume in claimed if volume.is_bound), target.saved.source.name)
     target.last_volume = bound if target.is_renamed else target.volume.name
-    # Its own trash entry counts only on the node to which its record leads.
     target.copies = [copy for copy in deleted if target.is_renamed or copy.volumes != (target.last_volume,)]
     if target.is_renamed:
         reason = "`skiff volumes undelete --as` there recovers it"
         target.copies = [dataclasses.replace(copy, unavailable=reason) for copy in target.copies]
+    elif not target.present:  # its record does not lead to these nodes, as after a failover since the backup
+        own = [copy for copy in deleted if copy.volumes == (target.last_volume,)]
+        target.copies += [dataclasses.replace(copy, is_unrecorded=True) for copy in own]
     for volume in claimed:
         if volume.name != target.last_volume and not any(copy.volumes == (volume.name,) for copy in deleted):
             reason = "to use it, bind a PVC to its PersistentVolume"

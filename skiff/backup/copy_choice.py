@@ -197,6 +197,8 @@ def _is_newer(copy: Candidate, backup: Candidate) -> bool:
         return not backup.is_legacy or copy.time >= int(backup.time)
     if copy.generation != backup.generation:
         return copy.generation > backup.generation
+    if copy.is_unrecorded and not backup.is_legacy:
+        return True
     return 0 < backup.sequence <= copy.sequence or copy.time >= backup.time
 
 
@@ -241,6 +243,9 @@ def _best(history: Sequence[Candidate]) -> Candidate:
     newest, best = history[0], max(history, key=lambda candidate: candidate.quality)
     if best.is_unrecorded and best.kind == Kind.TRASH:  # any node can make one up
         raise DoubtfulChoiceError(f"node {best.node} may have newer data in its trash", _options({(): history}))
+    older = history[history.index(best) + 1 :]
+    if best.is_unrecorded and any(c.sequence > best.sequence and c.time > best.time for c in older):
+        raise DoubtfulChoiceError("it is unknown whether its replica or its backup is newer", _options({(): history}))
     is_good_replica = best.kind == Kind.REPLICA and not (best.flaw or best.unavailable)
     if is_good_replica and abs(newest.time - best.time) <= MAX_REPLICA_LAG_SECONDS:
         return best

@@ -7,7 +7,7 @@ When it has finished, a second backup combines its part with new ones of the oth
 import asyncio
 import dataclasses
 import secrets
-from collections.abc import Awaitable, Collection, Sequence
+from collections.abc import Awaitable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, suppress
 from functools import partial
@@ -25,6 +25,7 @@ from contracts.storage_operations import (
     VolumeStatus,
     describe_problems,
 )
+from contracts.volume_records import REPLICA, Copy, DiskReport, parse_reports
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
 from skiff.backup import manifests, repository_check
@@ -234,7 +235,9 @@ class _Backup:
         return {name for other in others for name in other.status.lateNodes}
 
     async def _list_volumes(self) -> list[ManifestVolume]:
-        return [describe_volume(volume) for volume in await self._cluster.volumes()]
+        nodes = await self._cluster.nodes()
+        reports = {name: parse_reports(node["metadata"].get("annotations")) for name, node in nodes.items()}
+        return [describe_volume(volume, reports) for volume in await self._cluster.volumes()]
 
     async def _commit(self, started: float) -> None:
         cluster, operation, writer = self._cluster, self._operation, self._writer
@@ -286,9 +289,13 @@ async def _cancel(tasks: Collection[Awaitable[None]]) -> None:
     await asyncio.gather(*pending, return_exceptions=True)
 
 
-def describe_volume(volume: Volume) -> ManifestVolume:
-    """Returns what a manifest takes from the API."""
-    record, replica = volume.record, recorded_replica([volume])
+def describe_volume(volume: Volume, reports: Mapping[str, Mapping[str, DiskReport]]) -> ManifestVolume:
+    """Returns what a manifest takes from the API. `reports` are by node and volume."""
+    record, replicas = volume.record, set[str]()
+    if replica := recorded_replica([volume]):
+        # After a restore of the datastore, its node has a later one than the record.
+        reported = Copy.parse_all(reports.get(replica.node, {}).get(volume.name, DiskReport()).copies)
+        replicas = {replica.name, *[str(copy) for copy in reported if copy.kind == REPLICA][-1:]}
     return ManifestVolume(
         name=volume.name,
         uid=volume.uid,
@@ -300,7 +307,7 @@ def describe_volume(volume: Volume) -> ManifestVolume:
         chosen=record.chosen,
         # A node of an earlier version does not know that a held volume may be corrupt.
         consistency=(Consistency.INCONSISTENT if record.repair else Consistency.UNKNOWN).value,
-        olderCopies=(replica.name,) if replica else (),
+        olderCopies=tuple(sorted(replicas)),
     )
 
 

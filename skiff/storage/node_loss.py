@@ -165,7 +165,8 @@ async def inspect_replica(
     gaps = "; ".join(filter(None, (found[name].describe_gaps(copy) for name, copy in copies.items())))
     time, name = min(copy.time for copy in copies.values()), str(copies[volumes[0].name])
     sequence = recorded.sequence if time >= recorded.time else 0
-    return [replace(recorded, name=name, time=time, sequence=sequence, flaw=gaps)], copies
+    replica = replace(recorded, name=name, time=time, sequence=sequence, flaw=gaps, is_unrecorded=name != recorded.name)
+    return [replica], copies
 
 
 def _choose(

@@ -9,6 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from apimachinery import Obj
@@ -69,16 +70,23 @@ class SimulatedCluster(Cluster):
         self.chosen: set[str] = set()
 
     async def nodes(self) -> dict[str, Obj]:
-        ready = {"metadata": {}, "spec": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+        ready = {"spec": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
         off = {"metadata": {}, "spec": {"taints": [{"key": OUT_OF_SERVICE_TAINT}]}, "status": {}}
-        return {name: off if name == self.lost_node else ready for name in NODES}
+        return {name: off if name == self.lost_node else ready | {"metadata": self._reports(name)} for name in NODES}
+
+    def _reports(self, node: str) -> Obj:
+        reports = {name: self._inspect(node, name).report for name, data in self.data.items() if data.replica}
+        return {"annotations": {volume_records.REPORTS_ANNOTATION: msgspec.json.encode(reports).decode()}}
 
     def bound(self) -> dict[str, Volume]:
         """Returns the volumes by PVC."""
         return {self.data[volume.name].claim: volume for volume in map(Volume, self.client.items(VOLUMES))}
 
     def provision(self, claim: str, node: str) -> None:
-        name, reference = f"pvc-{self.storage.new_id(4)}", dict(zip(("namespace", "name"), claim.split("/"), strict=True))
+        name, reference = (
+            f"pvc-{self.storage.new_id(4)}",
+            dict(zip(("namespace", "name"), claim.split("/"), strict=True)),
+        )
         spec = {"claimRef": reference, "capacity": {"storage": "1Gi"}, "local": {}}
         metadata = {"name": name, "annotations": {PROVISIONED_BY: PROVISIONER}}
         self.client.put(VOLUMES, {"metadata": metadata, "spec": spec | {"nodeAffinity": node_affinity_for(node)}})
@@ -124,7 +132,7 @@ class SimulatedCluster(Cluster):
             data.live, data.trash = data.trash.content, None
 
     def upload(self, restic: MemoryRestic, node: str, run: str, marks: Mapping[str, str], lies: bool) -> NodeBackup:
-        """Stores a node's part. `marks` has the consistency by PVC. One that `lies` also reports all others' volumes."""
+        """Stores a node's part. `marks` has the consistency by PVC. One that `lies` also reports others' volumes."""
         cluster_id, stored = self.layout.state.name, {}
         run_tags = [f"{RUN_TAG}={run}"] if run else []
         tags = [VOLUME_TAG, f"cluster={cluster_id}", "incarnation=", *run_tags]

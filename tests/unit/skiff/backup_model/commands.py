@@ -91,7 +91,9 @@ async def set_schedule(cluster: SimulatedCluster, name: str, policy: Policy, is_
     cluster.client.put(api.SCHEDULES, api.manifest(api.ClusterBackupSchedule, spec, name=name))
     if is_confirmed:
         writer = repository_lease.new_writer(cluster, REPOSITORIES[name])
-        writer.confirm_retention(name, RetentionPolicy.of(spec), await repository_lease.circumstances(cluster, location))
+        writer.confirm_retention(
+            name, RetentionPolicy.of(spec), await repository_lease.circumstances(cluster, location)
+        )
 
 
 async def back_up(

@@ -102,13 +102,16 @@ class BackupMachine(RuleBasedStateMachine):
         assert len(after.keys() - before.keys()) == (incident != "before the manifest")
         for key in after.keys() - before.keys():
             copies = [
-                Copy("backup", key, data.claim, volume, data.live, moment, MARKS.index(marks.get(data.claim, MARKS[-1])))
+                Copy(
+                    "backup", key, data.claim, volume, data.live, moment, MARKS.index(marks.get(data.claim, MARKS[-1]))
+                )
                 for volume, data in self.cluster.data.items()
                 if data.live
             ]
             bound = {volume.name: claim for claim, volume in self.cluster.bound().items()}
             added = self.storage.ids() - snapshots
-            self.retained.append(Backup(key, name, is_scheduled, moment, date, copies, bound, added))
+            places = {volume: self.cluster.data[volume].node for volume in bound}
+            self.retained.append(Backup(key, name, is_scheduled, moment, date, copies, bound, places, added))
             if is_scheduled:
                 self.check_expiry(name, set(after), date)
                 if incident not in CRASHES and moment - self.last_step > DAY:
@@ -191,7 +194,9 @@ class BackupMachine(RuleBasedStateMachine):
     @rule(pick=picks)
     def lose_backup(self, pick: int) -> None:
         lost = self.retained.pop(~pick % len(self.retained))
-        MemoryRestic(self.storage, REPOSITORIES[lost.repository]).forget([self.stored_manifests(lost.repository)[lost.id]])
+        MemoryRestic(self.storage, REPOSITORIES[lost.repository]).forget(
+            [self.stored_manifests(lost.repository)[lost.id]]
+        )
         self.vanished.append(lost)
         self.abandoned |= self.storage.ids() - self.foreign.union(*(backup.snapshots for backup in self.retained))
         # Whoever can delete there can also take the record of the retention away.
@@ -202,7 +207,9 @@ class BackupMachine(RuleBasedStateMachine):
     def forge_snapshots(self, name: str, worker: str) -> None:
         """A worker imitates the backup of an earlier version, which has no manifest."""
         before = self.storage.ids()
-        self.cluster.upload(MemoryRestic(self.storage, REPOSITORIES[name].for_worker(worker)), worker, "", {}, lies=True)
+        self.cluster.upload(
+            MemoryRestic(self.storage, REPOSITORIES[name].for_worker(worker)), worker, "", {}, lies=True
+        )
         self.foreign |= self.storage.ids() - before
         self.has_forgeries = True
 
@@ -305,7 +312,12 @@ class BackupMachine(RuleBasedStateMachine):
     def check_refusal(self, error: CommandError, eligible: Sequence[Copy]) -> None:
         # Until there is a manifest, nothing tells a forgery from the backup of an earlier version.
         is_unproven = self.has_forgeries and not any(copy.kind == "backup" and not copy.is_lost for copy in eligible)
-        assert is_unproven or model.is_doubtful(eligible), f"refused a plain choice among {eligible}: {error}"
+        # A replica that a restored datastore does not know has only its date.
+        recorded = {replica.name for volume in self.cluster.bound().values() if (replica := recorded_replica([volume]))}
+        is_undated = self.last_step > 0 and any(c.kind == "replica" and c.name not in recorded for c in eligible)
+        assert is_unproven or is_undated or model.is_doubtful(eligible), (
+            f"refused a plain choice among {eligible}: {error}"
+        )
 
     def default_failover(self, backups: Backups, claim: str) -> Plan | None:
         if (volume := self.cluster.bound().get(claim)) is None:
@@ -330,7 +342,8 @@ class BackupMachine(RuleBasedStateMachine):
         try:
             plan = self.run(commands.plan_restore(self.cluster, backups, claim))
         except CommandError as error:
-            expected = {volume.name} if volume else last.claims.keys()
+            # A node can make up a trash entry, so it counts only if the volume's known node vouches for it.
+            expected = {volume.name} if volume else {v for v in last.claims if last.nodes[v] != self.cluster.lost_node}
             has_other_trash = any(copy.kind == "trash" and copy.volume not in expected for copy in copies)
             if not (has_other_trash or any(backup.moment > last.moment for backup in self.missed())):
                 self.check_refusal(error, eligible)
@@ -376,7 +389,9 @@ class BackupMachine(RuleBasedStateMachine):
             self.default_failover(backups, claim)
             self.default_restore(backups, claim)
         for copy in (copy for backup in self.retained for copy in backup.copies):
-            chosen = self.run(commands.plan_restore(self.cluster, backups, copy.claim, snapshot=copy.name)).choice.chosen
+            chosen = self.run(
+                commands.plan_restore(self.cluster, backups, copy.claim, snapshot=copy.name)
+            ).choice.chosen
             content = self.cluster.extract(backups, chosen.name, chosen.volumes[0])
             assert content == copy.content, f"restored other data than {copy}: {content}"
         self.cluster.output.clear()

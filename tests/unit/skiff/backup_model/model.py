@@ -43,6 +43,7 @@ class Backup:
     copies: list[Copy]
     #: By volume, its PVC. Also for those whose data are missing.
     claims: dict[str, str]
+    nodes: dict[str, str]
     snapshots: set[str] = field(repr=False)
 
     @property

@@ -1,0 +1,84 @@
+"""Runs the state machine, and checks that it finds the faults that earlier versions had."""
+
+import os
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from hypothesis import Phase, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from skiff.backup import copy_choice
+from skiff.backup.copy_choice import Candidate
+from skiff.storage import claim_restore, transfer
+from tests.unit.skiff.backup_model.machine import BackupMachine
+
+
+def explore(examples: int, steps: int, **options: Any) -> None:
+    limits = settings(max_examples=examples, stateful_step_count=steps, report_multiple_bugs=False, **options)
+    run_state_machine_as_test(BackupMachine, settings=limits)
+
+
+def test_short_histories_agree_with_the_model() -> None:
+    explore(15, 25, phases=[Phase.generate])  # shrinking takes minutes
+
+
+@pytest.mark.long
+@pytest.mark.timeout(0)
+def test_long_histories_agree_with_the_model() -> None:
+    explore(int(os.environ.get("N") or 300), 60)
+
+
+def prefer_a_torn_backup_to_a_replica(patches: pytest.MonkeyPatch) -> None:
+    best = copy_choice._best
+
+    def newest(history: list[Candidate]) -> Candidate:
+        chosen = best(history)
+        return chosen if history[0].unavailable or history[0].is_legacy else history[0]
+
+    patches.setattr(copy_choice, "_best", newest)
+
+
+def ignore_backups_of_old_generations(patches: pytest.MonkeyPatch) -> None:
+    choose = claim_restore._choose
+
+    def choose_recent(context: Any, target: Any) -> copy_choice.Choice | None:
+        choice, oldest = choose(context, target), target.volume.record.generation - transfer.MAX_HISTORY
+        if choice and context.options.snapshot and choice.chosen.generation < oldest:
+            for copy in choice.newer:
+                if copy.entries and not copy.unavailable and copy.generation >= oldest:
+                    return choose(replace(context, options=replace(context.options, snapshot=copy.name)), target)
+        return choice
+
+    patches.setattr(claim_restore, "_choose", choose_recent)
+
+
+def order_backups_by_the_clock(patches: pytest.MonkeyPatch) -> None:
+    newest_first = copy_choice._newest_first
+
+    def by_date(candidates: list[Candidate]) -> list[Candidate]:
+        backups = iter(sorted((copy for copy in candidates if copy.entries), key=lambda copy: -copy.time))
+        return [next(backups) if copy.entries else copy for copy in newest_first(candidates)]
+
+    patches.setattr(copy_choice, "_newest_first", by_date)
+
+
+def ignore_the_earlier_volumes_of_a_claim(patches: pytest.MonkeyPatch) -> None:
+    patches.setattr(copy_choice, "_is_settled", lambda other, own: bool(own))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(0)
+@pytest.mark.parametrize(
+    ("plant", "finding"),
+    [
+        (prefer_a_torn_backup_to_a_replica, "chose a torn copy"),
+        (ignore_backups_of_old_generations, "restored other data"),
+        (order_backups_by_the_clock, "chose an older copy|refused a plain choice"),
+        (ignore_the_earlier_volumes_of_a_claim, "guessed between volumes"),
+    ],
+)
+def test_a_planted_fault_is_found(monkeypatch: pytest.MonkeyPatch, plant: Any, finding: str) -> None:
+    plant(monkeypatch)
+    with pytest.raises(AssertionError, match=f"^({finding})"):
+        explore(1000, 25, phases=[Phase.generate], database=None)

@@ -1,0 +1,53 @@
+"""Histories that once disagreed with the model, and that a short random run is unlikely to repeat."""
+
+from collections.abc import Sequence
+from operator import methodcaller
+
+import pytest
+
+from tests.unit.skiff.backup_model.machine import CLAIMS, BackupMachine
+from tests.unit.skiff.backup_model.model import DAY, Policy
+
+CLAIM = CLAIMS[0]
+BACK_UP = methodcaller("back_up", "nas", True, {})
+REPLICATE = methodcaller("replicate")
+RESTORE_DATASTORE = methodcaller("restore_datastore", pick=0)
+SLOW_CLOCK, RIGHT_CLOCK, FAST_CLOCK = (methodcaller("set_clock", days * DAY) for days in (-400, 0, 400))
+HISTORIES = {
+    "the API lacks the restored backup": [REPLICATE, BACK_UP, RESTORE_DATASTORE],
+    "the API lacks an interrupted backup": [REPLICATE, methodcaller("back_up", "nas", True, {}, "before the API")],
+    "an unknown replica": [REPLICATE, BACK_UP, REPLICATE, RESTORE_DATASTORE],
+    "an unknown replica seems old": [REPLICATE, BACK_UP, SLOW_CLOCK, REPLICATE, RESTORE_DATASTORE],
+    "an unknown replica seems new": [
+        REPLICATE,
+        BACK_UP,
+        FAST_CLOCK,
+        REPLICATE,
+        RIGHT_CLOCK,
+        RESTORE_DATASTORE,
+        BACK_UP,
+    ],
+    "deleted after a failover": [
+        methodcaller("lose_or_replace_node", "w1"),
+        methodcaller("bring_back", CLAIM, is_failover=True, pick=None),
+        methodcaller("delete_or_recreate_claim", CLAIM, new_node=None),
+        methodcaller("bring_back", CLAIM, is_failover=False, pick=0),
+    ],
+    "retention lowered while backups are torn": [
+        methodcaller("edit_schedule", "nas", Policy(1), is_confirmed=False),
+        methodcaller("back_up", "nas", True, {CLAIM: "inconsistent"}),
+        BACK_UP,
+    ],
+}
+
+
+@pytest.mark.parametrize("events", HISTORIES.values(), ids=list(HISTORIES))
+def test_history_agrees_with_the_model(events: Sequence[methodcaller]) -> None:
+    machine = BackupMachine()
+    try:
+        machine.install(Policy(5), "cp")
+        for event in events:
+            event(machine)
+            machine.agrees_with_the_model()
+    finally:
+        machine.teardown()

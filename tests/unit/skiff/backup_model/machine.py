@@ -29,7 +29,7 @@ CLAIMS = "shop/db", "shop/files"
 claims, nodes, workers = st.sampled_from(CLAIMS), st.sampled_from(NODES), st.sampled_from(WORKERS)
 schedules = st.sampled_from(list(REPOSITORIES))
 policies = st.sampled_from([Policy(2), Policy(1), Policy(5), Policy(1, 3), Policy(2, 2, 2, 3), Policy(1, months=6)])
-marks = st.just({}) | st.dictionaries(claims, st.sampled_from(MARKS))
+marks: st.SearchStrategy[dict[str, str]] = st.just({}) | st.dictionaries(claims, st.sampled_from(MARKS))
 #: Picks one of a list, counted from its end.
 picks = st.integers(0, 7)
 
@@ -222,6 +222,11 @@ class BackupMachine(RuleBasedStateMachine):
                 schedule.unsettled += schedule.unsettled > 0
 
     # Volumes and nodes
+
+    @rule(name=schedules, mark=st.sampled_from(MARKS))
+    def replicate_and_back_up(self, name: str, mark: str) -> None:
+        self.replicate()
+        self.back_up(name, True, dict.fromkeys(CLAIMS, mark))
 
     @rule()
     def replicate(self) -> None:

@@ -76,6 +76,8 @@ class ManifestVolume(JsonStruct, frozen=True, kw_only=True):
     group: str = ""
     #: Its replica and the entries of the trash that existed before this backup, and so have older data.
     olderCopies: tuple[str, ...] = ()
+    #: When its node began its part, by that node's clock. It only orders backups that ran at the same time.
+    nodeTime: float = 0.0
     #: For how long its pods were paused.
     pauseSeconds: float = 0.0
     #: Its size without the holes of sparse files.
@@ -91,6 +93,8 @@ class Manifest(JsonStruct, frozen=True, kw_only=True):
     id: str
     #: Greater for each later backup of the cluster, whatever the clock says.
     sequence: int
+    #: The backups from this sequence on were written while this one ran, so their data may be newer.
+    concurrentFrom: int = 0
     #: When the backup began by the coordinator's clock, in seconds since the epoch.
     time: float
     #: The ID of the cluster.

@@ -52,6 +52,8 @@ class Candidate:
     generation: int = 0
     #: That of a backup. For a replica, that of the last backup which is known to be older.
     sequence: int = 0
+    #: See `Manifest.concurrentFrom`.
+    concurrent_from: int = 0
     #: Why it may not bring an application back; "" if it is complete and consistent.
     flaw: str = ""
     #: Why it cannot be used now.
@@ -112,7 +114,8 @@ class DoubtfulChoiceError(CommandError):
 
     def explain(self, flag: Callable[[str], str]) -> str:
         """Returns the reason and one line for each option. `flag` returns the arguments that choose a copy."""
-        lines = [f"{self}. Run the command again with one of these:"]
+        has_choice = any(not option.unavailable for option in self.options)
+        lines = [f"{self}. Run the command again with one of these:" if has_choice else f"{self}:"]
         has_several_volumes = len({option.volumes for option in self.options}) > 1
         for option in self.options:
             size = f", {sum(entry.allocatedBytes for entry in option.entries) / 1e6:.2f} MB" if option.entries else ""
@@ -138,6 +141,7 @@ def in_backups(backups: Iterable[Manifest], claims: Mapping[str, str], unavailab
                 time=manifest.time,
                 generation=entries[0].generation,
                 sequence=manifest.sequence,
+                concurrent_from=manifest.concurrentFrom,
                 flaw=worst.flaw or ("" if worst.consistency == Consistency.CONSISTENT else worst.consistency.value),
                 unavailable=unavailable,
                 entries=entries,
@@ -176,7 +180,12 @@ def _keys(candidates: Sequence[Candidate]) -> list[tuple[str, ...]]:
 
 
 def _newest_first(candidates: Sequence[Candidate]) -> list[Candidate]:
-    backups = sorted((c for c in candidates if c.kind == Kind.BACKUP), key=lambda c: (c.sequence, c.time))
+    backups: list[Candidate] = []
+    for backup in sorted((c for c in candidates if c.kind == Kind.BACKUP), key=lambda c: (c.sequence, c.time)):
+        position = len(backups)
+        while position and _was_overtaken(backup, backups[position - 1]):
+            position -= 1
+        backups.insert(position, backup)
     positions = {backup.name: index for index, backup in enumerate(backups)}
 
     def order(candidate: Candidate) -> tuple[int, int, float]:
@@ -186,6 +195,13 @@ def _newest_first(candidates: Sequence[Candidate]) -> list[Candidate]:
         return max(older, default=-1), list(Kind).index(candidate.kind), candidate.time
 
     return sorted(candidates, key=order, reverse=True)
+
+
+def _was_overtaken(slow: Candidate, other: Candidate) -> bool:
+    """Returns whether a backup that has finished before `slow` read the volume after it."""
+    if not 0 < slow.concurrent_from <= other.sequence:
+        return False
+    return (slow.generation, slow.entries[0].nodeTime) < (other.generation, other.entries[0].nodeTime)
 
 
 def _is_newer(copy: Candidate, backup: Candidate) -> bool:

@@ -1,5 +1,6 @@
 """Makes a backup's manifest from what the nodes report, and gives a restore its parts back. Pure."""
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
@@ -31,7 +32,8 @@ def assemble(
         saved = parts[volume.node].stored.get(volume.name) if volume.node in parts else None
         is_latest = volume.name not in volumes or volumes[volume.name].generation < volume.generation
         if saved and saved.snapshot and saved.generation == volume.generation and is_latest:
-            volumes[volume.name] = _with_data(volume, saved)
+            time = parts[volume.node].time
+            volumes[volume.name] = replace(_with_data(volume, saved), nodeTime=time if math.isfinite(time) else 0.0)
     existed = {volume.name for volume in before}
     for volume in after:
         if volume.name in existed and volume.name not in volumes:

@@ -211,7 +211,9 @@ class Backups:
             self._report(f"warning: {error}")
         missed, present = self.missed(cluster_id), {candidate.name for candidate in found}
         for manifest in self.known:
-            elsewhere = "" if manifest.repository in self.repositories else f"it is in {manifest.repository}"
+            elsewhere = (
+                "" if manifest.repository in self.repositories else f"it needs --repository {manifest.repository}"
+            )
             if (reason := missed.get(manifest.id, elsewhere)) and manifest.clusterId == cluster_id:
                 found += [] if manifest.id in present else copy_choice.in_backups([manifest], claims, reason)
         return found

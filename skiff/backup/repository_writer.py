@@ -161,6 +161,11 @@ class RepositoryWriter:
         applied = {**record.state.retention, name: AppliedRetention(policy=policy)}
         self._write(replace(record, state=replace(record.state, retention=applied)), ())
 
+    def next_sequence(self, known: Iterable[Manifest]) -> int:
+        """Returns a sequence after those of all repositories. The node's own count survives a datastore restore."""
+        last = self.repository.catalog.last(self.cluster_id).sequence
+        return 1 + max(last, repository_check.last_sequence(self._layout), *(manifest.sequence for manifest in known))
+
     def _next_record(self, circumstances: Circumstances) -> Record:
         self.repository.snapshots()
         current = self.repository.catalog
@@ -173,11 +178,8 @@ class RepositoryWriter:
                 f"and acknowledge it with `{command}`",
             )
         expected = {manifest.id: manifest.run for manifest in current.manifests(self.cluster_id)} | vanished
-        # One sequence for all repositories. The node's own count survives a restore of the datastore.
-        sequences = [last.sequence, repository_check.last_sequence(self._layout)]
-        sequences += [manifest.sequence for manifest in circumstances.known]
         state = replace(last.state, expected=expected, vanished=frozenset(vanished))
-        return Record(cluster_id=self.cluster_id, sequence=max(sequences) + 1, state=state)
+        return Record(cluster_id=self.cluster_id, sequence=self.next_sequence(circumstances.known), state=state)
 
     def _report_loss(self, is_new: bool, text: str) -> None:
         if is_new:

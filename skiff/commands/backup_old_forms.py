@@ -29,7 +29,9 @@ class BackupGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if args and args[0] not in self.commands and not ctx.resilient_parsing and (new := translate(args)):
             if not _is_from_supervisor(args):
-                fail(f"nothing was done, since this now needs a subcommand: `{shell_command('skiff backup', *new)}`", 2)
+                command = shell_command("skiff backup", *new)
+                scope = ", which applies to all nodes; --name adds a schedule" if "--this-node" in args else ""
+                fail(f"nothing was done, since this now needs a subcommand: `{command}`{scope}", 2)
             args = new
         return super().parse_args(ctx, args)
 

@@ -130,6 +130,7 @@ class _Backup:
         self._volumes: list[ManifestVolume] = []
         #: The backups that the repository had at the start.
         self._earlier: set[str] | None = None
+        self._concurrent_from = 0
 
     async def run(self) -> None:
         hold = partial(repository_lease.hold, self._cluster, self._writer)
@@ -190,6 +191,9 @@ class _Backup:
             for name in self._finished() if backup.id not in (self._earlier or ()) else ():
                 if backup.node(name).snapshot:  # a later sequence must not have older data
                     del self._parts[name]
+        if self._earlier is None:
+            known = await repository_lease.published(self._cluster)
+            self._concurrent_from = self._writer.next_sequence(obj.spec for obj in known)
         self._earlier = {backup.id for backup in own}
 
     async def _back_up(self) -> None:
@@ -249,6 +253,7 @@ class _Backup:
         draft = Manifest(
             id=secrets.token_hex(ID_LENGTH // 2),
             sequence=0,
+            concurrentFrom=self._concurrent_from,
             time=started,
             clusterId=self._request.cluster_id,
             incarnation=self._request.incarnation,

@@ -62,7 +62,9 @@ def _check_settings(schedule: ClusterBackupSchedule, now: float) -> Iterator[Fin
 def _check_backups(
     schedule: ClusterBackupSchedule, runs: Sequence[ClusterBackup], nodes: Collection[str], now: float
 ) -> Iterator[Finding]:
-    cycle, scheduled = api.current_cycle(runs), [run for run in runs if run.is_scheduled and not run.spec.verify]
+    # A run that has waited for a late node has a newer result than those that began meanwhile.
+    cycle = api.current_cycle(sorted(runs, key=lambda run: timestamps.parse_or(run.status.completionTime, run.created)))
+    scheduled = [run for run in runs if run.is_scheduled and not run.spec.verify]
     results = {node.name: node for run in cycle for node in run.status.nodes if node.name in nodes}
     volumes = {volume.name: volume for run in cycle for volume in run.status.volumes}
     problems = [run.status.message for run in cycle[-1:] if run.status.phase == Phase.FAILED]

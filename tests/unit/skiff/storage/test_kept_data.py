@@ -49,7 +49,7 @@ async def test_deleted_data_on_the_successor_of_a_removed_node(
     reports = json.dumps({"pvc-1": {"generation": 1, "proof": generation_proof(uid, "b", 1)}})
     nodes = {"b": {"metadata": {"annotations": {REPORTS_ANNOTATION: reports}}}}
     cluster = Mock(nodes=AsyncMock(return_value=nodes), find_volume=AsyncMock(return_value=None))
-    context = Mock(problems=[], options=Mock(snapshot="", overwrite=False))
+    context = Mock(problems=[], options=RestoreOptions())
     await _ClaimRestore(cluster, context)._locate(Mock(source=saved, target=saved))
     assert len(context.problems) == problems
 

@@ -55,6 +55,16 @@ async def test_the_newest_copy(
     assert ("newer: backup" in recovery.description) == (expected != "backup" and replicated < 200)
 
 
+@pytest.mark.parametrize(("concurrent_from", "expected"), [(1, 0), (2, 1)])
+async def test_a_slow_backup_does_not_pass_for_newer_than_one_that_overtook_it(
+    fake: FakeCluster, monkeypatch: pytest.MonkeyPatch, concurrent_from: int, expected: int
+) -> None:
+    fast = manifest(1, saved_volume("pvc-1", nodeTime=200))
+    slow = manifest(2, saved_volume("pvc-1", nodeTime=100), concurrentFrom=concurrent_from)
+    recovery = await node_loss.plan_recovery(fake, [fake.volume()], repository(monkeypatch, [fast, slow], slow), "")
+    assert recovery.spec.volumes[0].snapshot == (fast, slow)[expected].id
+
+
 async def test_a_recorded_backup_is_not_passed_over(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(CommandError, match="has vanished"):
         await node_loss.plan_recovery(

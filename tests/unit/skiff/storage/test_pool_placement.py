@@ -76,6 +76,7 @@ def test_a_failover_counts_what_it_has_planned(
     monkeypatch.setattr(volume_transfers, "open_backups", lambda *_: backups)
     monkeypatch.setattr(volume_transfers, "require_control_plane", lambda _: (Mock(), Mock()))
     monkeypatch.setattr(node_loss, "cluster_id_of", lambda _: "ours")
+    monkeypatch.setattr("skiff.backup.repository_check.last_sequence", lambda _: 0)
     monkeypatch.setattr(volume_transfers, "_run", lambda _, work: asyncio.run(work(cluster)))
     result = CliRunner().invoke(volume_transfers.failover, ["a", "--dry-run"], catch_exceptions=False)
     assert dict(re.findall(r"PVC shop/(\S+): on node (\w)", result.output)) == expected

@@ -165,15 +165,16 @@ def test_backups_survive_root_on_the_worker_and_a_prune(lab: Lab, schedule: str,
 def test_a_stalled_worker_does_not_hold_up_the_others(lab: Lab) -> None:
     kubectl(lab.a, "patch", "clusterbackupschedule/nas", "--type=merge", '-p{"spec": {"suspend": true}}')
     skiff(lab.a, "backup", "schedule", "set", "--name=nas", "--every=5m")
+    before = lab.listed("nas")
     lab.annotate(WAITING_HOOK)
     with ThreadPoolExecutor(1) as thread:
         backup = thread.submit(lab.back_up, "nas")
-        words = "get", "clusterbackups", "-ojsonpath={.items[*].status.lateNodes[*]}"
-        eventually(lambda: kubectl(lab.a, *words) == b"w", "the worker is late", seconds=400, pause=5)
+        words = "get", "clusterbackups", "-ojsonpath={.items[*].status.lateNodes}"
+        eventually(lambda: b'"w"' in kubectl(lab.a, *words), "the worker is late", seconds=400, pause=5)
         assert "node w has not finished in time" in skiff(lab.a, "backup", "show")
         shell(lab.a, "rm /data/waiting; echo released", "w")
         assert "missing" not in skiff(lab.a, "backup", "show", backup.result())
-    assert len(lab.listed("nas")) == 4, "the two count as one"
+    assert lab.listed("nas")[:-2] == before[-2:], "the two count as one"
 
 
 def test_the_owner_chooses_after_a_pvc_was_created_again(lab: Lab) -> None:

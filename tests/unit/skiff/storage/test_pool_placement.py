@@ -72,7 +72,7 @@ def test_a_failover_counts_what_it_has_planned(
 ) -> None:
     cluster = cluster_with(sized("pvc-1"), sized("pvc-2"), sized("pvc-3", replica))
     backup = manifest(1, *map(saved_volume, ("pvc-1", "pvc-2", "pvc-3")), time=50)
-    backups = Mock(candidates=lambda _, claims, requested: in_backups([backup], claims))
+    backups = Mock(known=[], candidates=lambda _, claims, requested: in_backups([backup], claims))
     monkeypatch.setattr(volume_transfers, "open_backups", lambda *_: backups)
     monkeypatch.setattr(volume_transfers, "require_control_plane", lambda _: (Mock(), Mock()))
     monkeypatch.setattr(node_loss, "cluster_id_of", lambda _: "ours")

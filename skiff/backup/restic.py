@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property, partial
@@ -22,6 +22,7 @@ import orjson
 
 from component_base import subprocesses, xattrs
 from component_base.durability import make_directories, sync_directory, write_private
+from component_base.file_locks import file_lock
 from component_base.logs import escape_control_chars
 from component_base.safe_paths import open_beneath, remove_tree
 from skiff.backup import restic_output, storage_variables, worker_passwords
@@ -37,6 +38,7 @@ _NEEDS_HOST_FILES = ("sftp:", "rclone:", "azure:", "gs:", "rest:http+unix:")
 #: Environment variables that name files or directories with credentials and CA certificates.
 _FILE_VARIABLE = re.compile(r"(AWS|MINIO)_\w+_FILE|SSL_CERT_(FILE|DIR)|RESTIC_(CACERT|TLS_CLIENT_CERT)")
 _NO_DATA = Confinement()
+_HOSTNAME_FILE = "lock-hostname"
 PROGRESS_SECONDS = 5.0
 SPACE_CHECK_SECONDS = 0.1
 #: restic itself retries an unreachable server for up to 15 minutes.
@@ -155,7 +157,7 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
 class Restic:
     """Runs the restic binary, confined by `volume_access`. All methods raise ResticError or OSError.
 
-    Only one instance at a time may use a `cache` directory.
+    Only one instance at a time may check or repair with a `cache` directory.
     Without `may_rebuild_index`, a restore never writes to the repository.
     With a `reserve`, methods also raise NoSpaceError, and leave what they have restored to the caller.
     restic gets the variables of `environment`, and those of `access`.
@@ -266,8 +268,17 @@ class Restic:
         self._run("dump", "--no-lock", snapshot, "/", stdout=subprocess.DEVNULL)
 
     def remove_stale_locks(self) -> None:
-        # With another PID, restic sees that the PID in our own old locks is unused.
-        self._run_once(["unlock"], Confinement(pid=_NO_DATA.pid + 1), CONNECT_SECONDS)
+        """Does nothing while another restic runs with this cache, since its lock would look stale too."""
+        with self._use_hostname(shared=False) as is_alone:
+            if is_alone:  # with another PID, restic sees that the PID in our own old locks is unused
+                self._run_once(["unlock"], Confinement(pid=_NO_DATA.pid + 1), CONNECT_SECONDS)
+
+    def _use_hostname(self, shared: bool) -> AbstractContextManager[bool]:
+        """Locks the name of `_lock_hostname`. Only a shared lock waits."""
+        if self.cache is None:
+            return nullcontext(True)
+        self._lock_hostname()
+        return file_lock(self.cache / _HOSTNAME_FILE, shared=shared, wait=shared)
 
     def ctimes(self, snapshot: str) -> dict[str, int]:
         """Returns the ctime in microseconds of everything in a snapshot, by `restic_output.listed_name`."""
@@ -444,7 +455,8 @@ class Restic:
         A failure whose message matches the pattern `tolerate` is returned. One that matches `abort_on` ends restic.
         """
         for attempt in range(LOCK_ATTEMPTS):
-            result = self._run_once(arguments, data, timeout, abort_on, stdout)
+            with nullcontext() if "--no-lock" in arguments else self._use_hostname(shared=True):
+                result = self._run_once(arguments, data, timeout, abort_on, stdout)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
                 return result
             if tolerate and re.search(tolerate, _errors(result)):
@@ -480,7 +492,7 @@ class Restic:
         name = f"skiff-{secrets.token_hex(8)}"
         if self.cache is None:
             return name
-        file = self.cache / "lock-hostname"
+        file = self.cache / _HOSTNAME_FILE
         if not file.exists():
             make_directories(self.cache.parent, 0o700)
             make_directories(self.cache, 0o700)

@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 from unittest.mock import AsyncMock, Mock
@@ -180,3 +181,20 @@ def test_s3_locations(location: str, endpoint: str | None, region: str | None) -
     remote, options = rclone_remotes.translate(location, {})
     assert remote == ":s3:bucket/worker-a"
     assert (options.get("RCLONE_S3_ENDPOINT"), options.get("RCLONE_S3_REGION")) == (endpoint, region)
+
+
+def test_the_lock_of_a_running_restic_with_the_same_cache_is_not_stale(storage: Path, tmp_path: Path) -> None:
+    agent, coordinator = (open_restic(storage, tmp_path / "cache") for _ in range(2))
+    snapshot, _ = agent.backup(tmp_path / "source", ["volume"], "a", [])
+    reader, writer = os.pipe()
+    with ThreadPoolExecutor(1) as pool, open(reader, "rb") as output:
+        running = pool.submit(agent._run, "dump", snapshot, "/", stdout=writer)
+        running.add_done_callback(lambda _: os.close(writer))
+        output.read(1)
+        coordinator.remove_stale_locks()
+        locks = files_of(storage / "locks")
+        output.read()
+    [(path, content)] = locks.items()
+    path.write_bytes(content)  # as if it had been killed
+    coordinator.remove_stale_locks()
+    assert not path.exists()

@@ -257,8 +257,9 @@ class RepositoryWriter:
         obstacle = circumstances.expiry_obstacle
         if "" in self._unchecked or self.repository.catalog.unreadable:
             obstacle = "the repository has not passed its check"
-        workers = {node.name for manifest in backups for node in manifest.nodes if node.worker}
-        if uploading := set(circumstances.busy_nodes) - workers:
+        # A node that was not reached passes for a worker, so that says nothing about its role.
+        roles = {n.name: n.worker for manifest in backups for n in manifest.nodes if n.snapshot or not n.worker}
+        if uploading := {name for name in circumstances.busy_nodes if roles.get(name) is False}:
             obstacle = f"node {min(uploading)} is still writing to the repository"
         if obstacle:
             self._report(f"no backup expires this time, since {obstacle}")

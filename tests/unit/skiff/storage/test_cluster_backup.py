@@ -57,6 +57,10 @@ class Site(FakeNode):
             await wait_for_first(event.wait(), asyncio.shield(self.tasks[-1]))
         return self.tasks[-1]
 
+    async def after_stalled_upload(self, write_part: Callable[[], Awaitable[object]]) -> object:
+        await self._uploaded.wait()
+        return await write_part()
+
     def resume(self) -> None:
         self.stalled.clear()
         self._resumed.set()
@@ -176,3 +180,14 @@ async def test_a_change_of_the_schedule_during_the_upload_counts(site: Site, cha
     site.overrides["w", NodeBackups.write_part] = edit
     await site.coordinate()
     assert site.contents() == ["aw", "aw"]
+
+
+async def test_a_control_plane_node_that_was_once_down_keeps_its_late_upload(site: Site) -> None:
+    site.overrides["a", NodeBackups.identify] = AsyncMock(side_effect=CommandError("it is down"))
+    await site.coordinate()
+    site.overrides.clear()
+    site.overrides["w", NodeBackups.write_part] = site.after_stalled_upload
+    late = await site.start_with_stalled("a")
+    site.resume()
+    assert await late == []
+    assert site.contents()[-1] == "aw"

@@ -97,6 +97,8 @@ class Manifest(JsonStruct, frozen=True, kw_only=True):
     concurrentFrom: int = 0
     #: When the backup began by the coordinator's clock, in seconds since the epoch.
     time: float
+    #: The latest date of the backups without a manifest that the repository had. A later one is from a downgrade.
+    legacyTime: float = 0.0
     #: The ID of the cluster.
     clusterId: str
     #: The ID of its incarnation. It is absent unless the cluster was restored on another host.

@@ -294,6 +294,19 @@ def find_backup(backups: Sequence[Manifest], prefix: str) -> Manifest:
     return found.popitem()[1]
 
 
+def since_downgrade(backups: Sequence[Manifest]) -> Manifest | None:
+    """Returns the last of a cluster's backups if an earlier version has written it after the last manifest.
+
+    Those of workers do not count, since they can have any date.
+    """
+    last = {backup.repository: backup for backup in sorted(backups, key=lambda b: b.sequence) if backup.sequence}
+    if not last:
+        return None
+    covered = max(max(backup.time, backup.legacyTime) for backup in last.values())
+    later = [backup for backup in backups if backup.is_legacy and backup.datastore_nodes and backup.time > covered]
+    return max(later, key=lambda backup: backup.time, default=None)
+
+
 def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --snapshot") -> Manifest:
     """Returns the backup whose datastore a restore takes by default. Raises CommandError if the owner has to choose."""
     hint = f"{advice}; `skiff backup list` shows them"

@@ -205,6 +205,11 @@ class Backups:
                 own = [manifest for manifest in self.list(with_workers) if manifest.clusterId == cluster_id]
                 found = copy_choice.in_backups(own, claims)
                 if any(not candidate.is_legacy and candidate.name.startswith(requested) for candidate in found):
+                    if not requested and (later := copy_choice.since_downgrade(own)):
+                        self._report(
+                            f"warning: an earlier version has made newer backups, such as {later.short_id}; "
+                            "`skiff backup list` shows them, and --use takes one"
+                        )
                     found = [candidate for candidate in found if not candidate.is_legacy]
                     break
         except CommandError as error:  # a replica may do

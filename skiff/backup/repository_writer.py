@@ -124,7 +124,9 @@ class RepositoryWriter:
         earlier = [m for m in self.repository.catalog.manifests(self.cluster_id) if m.schedule == draft.schedule]
         is_repeated = is_repeated or any(manifest.run == draft.run for manifest in earlier)
         cycle = earlier[-1].cycle if earlier and is_repeated else record.sequence
-        manifest = replace(draft, sequence=record.sequence, cycle=cycle if schedule else 0)
+        legacy = self.repository.catalog.legacy("", self.repository.listing)
+        legacy_time = max((other.time for other in legacy if other.clusterId == self.cluster_id), default=0.0)
+        manifest = replace(draft, sequence=record.sequence, cycle=cycle if schedule else 0, legacyTime=legacy_time)
         state = replace(record.state, damaged=self._find_damage(manifest, record.state.damaged))
         record = replace(record, manifest=manifest, state=state)
         expired, may_remove = list[Manifest](), False

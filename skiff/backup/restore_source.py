@@ -61,6 +61,17 @@ def _default(context: RestoreContext, node: str) -> Manifest:
         claim = prefix + options.claim
         found = [b for b in found if any(v.claim == claim and v.claimUid for v in b.volumes)] or found
     manifest = copy_choice.choose_backup(found)
+    _check_nothing_is_newer(context, manifest)
+    return manifest
+
+
+def _check_nothing_is_newer(context: RestoreContext, manifest: Manifest) -> None:
+    own = [backup for backup in context.backups.list() if backup.clusterId == manifest.clusterId]
+    if later := copy_choice.since_downgrade(own):
+        raise CommandError(
+            f"an earlier version has made backups since the last one with a manifest. Pass "
+            f"`--snapshot {later.short_id}` for its latest, or `--snapshot {manifest.short_id}` for the older one"
+        )
     missed = context.backups.missed(manifest.clusterId)
     for known in reversed(context.backups.known):
         if known.id in missed and known.sequence > manifest.sequence:
@@ -68,7 +79,6 @@ def _default(context: RestoreContext, node: str) -> Manifest:
                 f"the newer backup {known.id} is missing: {missed[known.id]}. "
                 f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
             )
-    return manifest
 
 
 def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:

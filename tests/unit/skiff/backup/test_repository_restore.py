@@ -341,3 +341,22 @@ def test_no_earlier_entry_of_the_trash_passes_for_a_newer_one(node: FakeNode) ->
     shutil.rmtree(node.file("pvc-1").parent)
     assert run(node, overwrite=False) == []
     assert node.read()[0] == "after deletion 2"
+
+
+def test_backups_since_a_downgrade_are_not_passed_over(node: FakeNode) -> None:
+    node.write_part()
+    node.write("newest")
+    command = "restore --volumes-only --overwrite-volumes"
+    newer, older = re.findall(r"`(--snapshot \w+)`", node.skiff(command, 1))
+    for flag, expected in ((older, "saved"), (newer, "new")):
+        node.skiff(f"{command} {flag}")
+        assert node.read() == [expected] * 3
+
+
+def test_a_fast_clock_before_the_upgrade_raises_no_doubt(node: FakeNode) -> None:
+    node.write_part()
+    node.restic.listing[-1]["tags"].append("time=9999999999")
+    node.write("upgraded")
+    node.back_up()
+    node.write("newest")
+    assert (run(node), node.read()) == ([], ["upgraded"] * 3)

@@ -175,6 +175,11 @@ class Backups:
         self.problems += repository.describe_unreadable()
         return found
 
+    @property
+    def unreadable(self) -> Sequence[str]:
+        """The locations that `list` could not read."""
+        return sorted(self._errors)
+
     def find(self, prefix: str) -> Manifest:
         """Returns the backup with this ID."""
         if not self.repositories:

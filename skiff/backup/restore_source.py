@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest
 from kubelet.volumes.local_path_store import DELETED, TrashedVolume
-from skiff.backup import copy_choice, restore
+from skiff.backup import copy_choice, repository_check, restore
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind
 from skiff.backup.repository import Backups
 from skiff.backup.restore_context import RestoreContext
@@ -79,6 +79,13 @@ def _check_nothing_is_newer(context: RestoreContext, manifest: Manifest) -> None
                 f"the newer backup {known.id} is missing: {missed[known.id]}. "
                 f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
             )
+    # The API may be down, or restored to an earlier time.
+    readable = [found.catalog.last(manifest.clusterId).sequence for found in context.backups.repositories.values()]
+    if context.backups.unreadable and repository_check.last_sequence(context.layout) > max(readable):
+        raise CommandError(
+            f"{', '.join(context.backups.unreadable)} cannot be read, and may have a newer backup. "
+            f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
+        )
 
 
 def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:

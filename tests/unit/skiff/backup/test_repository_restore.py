@@ -26,7 +26,8 @@ from skiff.backup.catalog import VolumeBackup
 from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.backup.records import Record
-from skiff.backup.restic import ResticError
+from skiff.backup.repository import Backups
+from skiff.backup.restic import RepositoryAccess, ResticError
 from skiff.backup.restore_context import RestoreOptions
 from skiff.errors import CommandError
 from skiff.node.config import node_state
@@ -360,3 +361,18 @@ def test_a_fast_clock_before_the_upgrade_raises_no_doubt(node: FakeNode) -> None
     node.back_up()
     node.write("newest")
     assert (run(node), node.read()) == ([], ["upgraded"] * 3)
+
+
+def test_an_unreadable_repository_is_not_passed_over_without_the_api(node: FakeNode) -> None:
+    def restore() -> list[str]:
+        backups = Backups([node.access, RepositoryAccess("rest:nas", "password")], print)
+        options = RestoreOptions(repository=node.access, overwrite=True, volumes_only=True)
+        return restore_phases.run(node.layout, options, Mock(), print, Mock(), backups)
+
+    node.skiff("backup create --repository=rest:nas", RESTIC_PASSWORD="password")
+    node.repositories["rest:nas"].snapshots = Mock(side_effect=ResticError("it is down"))
+    with pytest.raises(CommandError, match=f"rest:nas cannot be read.*--snapshot {node.backups[0].id}"):
+        restore()
+    assert node.read() == ["new"] * 3
+    node.back_up()
+    assert restore() == []

@@ -472,6 +472,7 @@ def _apply(context: RestoreContext) -> None:
     plan = context.plan
     moves = [*context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
     if plan is not None:  # now, since the command that completes an interrupted restore has no plan
+        restore_source.continue_sequence(context)
         if plan.is_new_incarnation:
             context.report("this is a new incarnation of the cluster, with its own CAs; users' kubeconfigs stay valid")
         for message in plan.messages:

@@ -88,6 +88,13 @@ def _check_nothing_is_newer(context: RestoreContext, manifest: Manifest) -> None
         )
 
 
+def continue_sequence(context: RestoreContext) -> None:
+    """Tells a new host how far the cluster's backups go, which the restored datastore does not know."""
+    if manifest := context.manifest:
+        last = [found.catalog.last(manifest.clusterId).sequence for found in context.backups.repositories.values()]
+        repository_check.save_sequence(context.layout, max(repository_check.last_sequence(context.layout), *last))
+
+
 def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:
     """Returns False if a restore is from another cluster, whose nodes cannot get their volumes back."""
     found = [backups.find(snapshot)] if snapshot else backups.list()

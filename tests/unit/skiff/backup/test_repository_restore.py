@@ -18,6 +18,7 @@ from skiff.backup import (
     file_move_journal,
     inventory,
     namespace_restore,
+    repository_check,
     restore_phases,
     volume_data,
     worker_passwords,
@@ -376,3 +377,13 @@ def test_an_unreadable_repository_is_not_passed_over_without_the_api(node: FakeN
     assert node.read() == ["new"] * 3
     node.back_up()
     assert restore() == []
+
+
+def test_a_new_host_continues_the_sequence(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a failover would trust the restored records, and prefer a replica to the newer backups."""
+    node.back_up()
+    shutil.rmtree(node.layout.backup_records)
+    monkeypatch.setattr("skiff.backup.restore.prepare", lambda *_: Mock(config=node.config, messages=[]))
+    monkeypatch.setattr("skiff.backup.restore.plan_file_moves", lambda *_: [])
+    run(node, overwrite=False, volumes_only=False, snapshot=node.backups[0].id)
+    assert repository_check.last_sequence(node.layout) == 2

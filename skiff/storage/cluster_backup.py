@@ -1,7 +1,7 @@
 """Coordinates a ClusterBackup: has each node write its part, and then writes the manifest.
 
 A node that is late does not hold up the others. Their manifest is written without it, and the Lease is released.
-When it has finished, a second backup combines its part with new ones of the others.
+When it has finished, a second backup combines its part with new ones of the nodes that were not late.
 """
 
 import asyncio
@@ -126,6 +126,8 @@ class _Backup:
         self._slots = asyncio.Semaphore(CONCURRENT_NODES)
         self._parts: dict[str, Part] = {}
         self._tasks: dict[str, asyncio.Future[None]] = {}
+        #: The nodes that have been late. Their parts are not repeated, since they would be late again.
+        self._slow: set[str] = set()
         #: The volumes of each node when its part began.
         self._volumes: list[ManifestVolume] = []
         #: The backups that the repository had at the start.
@@ -156,13 +158,15 @@ class _Backup:
     async def _wait_for_late_nodes(self) -> bool:
         """Returns True as soon as one has a part that no manifest has, and False when all have failed."""
         statuses = {status.name: status for status in self._operation.status.nodes}
-        self._parts = {name: self._parts[name] for name in self._tasks}
-        while self._tasks and not self._finished():
+        late = set(self._tasks)
+        self._slow |= late
+        self._parts = {name: self._parts[name] for name in (*self._finished(), *self._tasks) if name in self._slow}
+        while self._tasks and late.isdisjoint(self._finished()):
             self._operation.report(f"waiting for node {', '.join(self._tasks)}")
             await self._wait(return_when=asyncio.FIRST_COMPLETED)
             statuses |= {name: part.status for name, part in self._parts.items() if not part.backup}
             await self._operation.write(lateNodes=tuple(self._tasks), nodes=tuple(statuses.values()))
-        return bool(self._finished())
+        return not late.isdisjoint(self._finished())
 
     def _finished(self) -> dict[str, Part]:
         return {name: part for name, part in self._parts.items() if part.backup and name not in self._tasks}
@@ -189,7 +193,9 @@ class _Backup:
             )
         for backup in own if self._earlier is not None else ():
             for name in self._finished() if backup.id not in (self._earlier or ()) else ():
-                if backup.node(name).snapshot:  # a later sequence must not have older data
+                if (
+                    backup.run != request.run and backup.node(name).snapshot
+                ):  # a later sequence must not have older data
                     del self._parts[name]
         if self._earlier is None:
             known = await repository_lease.published(self._cluster)
@@ -212,7 +218,7 @@ class _Backup:
         while self._tasks and not self._finished():
             await self._wait(return_when=asyncio.FIRST_COMPLETED)
         # A node can be late only once, so that the repetitions end.
-        given_up = [name for name in self._tasks if name not in late and not (is_first and self._parts[name].has_begun)]
+        given_up = [name for name in self._tasks.keys() - late if name in self._slow or not self._parts[name].has_begun]
         await _cancel([self._tasks.pop(name) for name in given_up])
         if not self._finished():
             raise CommandError("\n  ".join(describe_problems((part.status for part in self._parts.values()), ())))

@@ -191,3 +191,18 @@ async def test_a_control_plane_node_that_was_once_down_keeps_its_late_upload(sit
     site.resume()
     assert await late == []
     assert site.contents()[-1] == "aw"
+
+
+async def test_two_slow_nodes_end_up_in_one_backup(site: Site) -> None:
+    async def slow(write_part: Callable[[], Awaitable[object]]) -> object:
+        await released.wait()
+        return await write_part()
+
+    released = asyncio.Event()
+    site.stalled.add("a")
+    site.overrides["a", NodeBackups.write_part] = slow
+    site.overrides["w", NodeBackups.write_part] = upload = AsyncMock(side_effect=site.after_stalled_upload)
+    site._uploaded.set()
+    site.cluster.report = lambda text: released.set() if text == "waiting for node a" else None
+    assert await site.coordinate("w") == []
+    assert (site.contents(), upload.call_count) == (["w", "aw"], 1)

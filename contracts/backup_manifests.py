@@ -78,6 +78,8 @@ class ManifestVolume(JsonStruct, frozen=True, kw_only=True):
     olderCopies: tuple[str, ...] = ()
     #: When its node began its part, by that node's clock. It only orders backups that ran at the same time.
     nodeTime: float = 0.0
+    #: If its node was late: when its part began, by the coordinator's clock. That is before the backup's time.
+    lateSince: float = 0.0
     #: For how long its pods were paused.
     pauseSeconds: float = 0.0
     #: Its size without the holes of sparse files.
@@ -145,6 +147,11 @@ class Manifest(JsonStruct, frozen=True, kw_only=True):
 
     def volume(self, name: str) -> ManifestVolume | None:
         return next((volume for volume in self.volumes if volume.name == name), None)
+
+    def time_of(self, volume: str) -> float:
+        """Returns the earliest time that a volume's data can be from, in seconds since the epoch."""
+        entry = self.volume(volume)
+        return entry.lateSince if entry and entry.lateSince else self.time
 
     def snapshots(self, node: str) -> list[str]:
         """Returns the IDs of all snapshots of a node's part."""

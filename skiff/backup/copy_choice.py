@@ -138,7 +138,7 @@ def in_backups(backups: Iterable[Manifest], claims: Mapping[str, str], unavailab
                 name=manifest.id,
                 volumes=tuple(entry.name for entry in entries),
                 node=entries[0].node,
-                time=manifest.time,
+                time=manifest.time_of(entries[0].name),
                 generation=entries[0].generation,
                 sequence=manifest.sequence,
                 concurrent_from=manifest.concurrentFrom,

@@ -432,7 +432,7 @@ def _download_volume(context: RestoreContext, name: str, staging: Path) -> list[
     context.report(f"restoring PVC {claim} ({context.source.volume(name)})")
     manifest = context.chosen[name]
     restic = _open(context, manifest, next(volume.node for volume in manifest.volumes if volume.name == name))
-    source = msgspec.structs.replace(context.source, time=manifest.time)
+    source = msgspec.structs.replace(context.source, time=manifest.time_of(name))
     if context.plan is not None and manifest is context.manifest:
         # Volumes are read after the datastore, so the replicas in its records are older.
         source = msgspec.structs.replace(source, time=max(source.time, context.backup.summary.time))

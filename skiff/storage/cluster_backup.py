@@ -133,6 +133,8 @@ class _Backup:
         #: The backups that the repository had at the start.
         self._earlier: set[str] | None = None
         self._concurrent_from = 0
+        #: When the last parts were started.
+        self._started = cluster.clock.now()
 
     async def run(self) -> None:
         hold = partial(repository_lease.hold, self._cluster, self._writer)
@@ -209,7 +211,9 @@ class _Backup:
         in_main = await asyncio.to_thread(self._writer.prepare, "", self._part_writer.interval)
         nodes, late = await self._cluster.nodes(), set(self._tasks)
         names = sorted({*nodes, self._cluster.node_name} - {*late, *self._finished()})
-        self._volumes = [volume for volume in self._volumes if volume.node not in names]
+        kept = [volume for volume in self._volumes if volume.node not in names]
+        self._volumes = [replace(volume, lateSince=volume.lateSince or self._started) for volume in kept]
+        self._started = started
         self._volumes += [volume for volume in await self._list_volumes() if is_first or volume.node in names]
         for name in names:
             self._parts[name] = Part(name)
@@ -333,7 +337,7 @@ def _volume_status(manifest: Manifest, volume: ManifestVolume) -> VolumeStatus:
     if not volume.snapshot:
         return status(problem=f"on node {volume.node} is not backed up")
     mark = manifests.saved_data(volume).flaw or volume.consistency
-    return status(copy=manifest.id, time=timestamps.format(manifest.time), mark=mark)
+    return status(copy=manifest.id, time=timestamps.format(manifest.time_of(volume.name)), mark=mark)
 
 
 def _foreign_volumes(volumes: Sequence[Obj]) -> list[str]:

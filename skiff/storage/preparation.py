@@ -331,7 +331,7 @@ class Preparation:
                 local, destination, Sender.send_extracted, name, whole, whole.size, self._report
             )
             copying.check_complete(volume.claim, destination.node, gaps)
-        copy = Copy(RESTORED, volume.record.generation, int(backup.time * 1000))
+        copy = Copy(RESTORED, volume.record.generation, int(backup.time_of(saved_name) * 1000))
         await destination.call(Receiver.seal, {name: copy})
         problem = f"is restored, but {lacking}" if lacking else saved.flaw and f"is marked {saved.flaw} in the backup"
         result = self._result(volume, destination.node, str(copy))

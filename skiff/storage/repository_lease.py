@@ -152,8 +152,9 @@ def _record_backups(backups: Sequence[Manifest], volume: Volume) -> Obj | None:
     before = volume.record.backup
     last = before if before and not before.sequence else None  # it has no manifest
     for manifest, data in saved:
-        good_time = (last.goodTime if last else 0.0) if data.flaw else int(manifest.time)
+        time = int(manifest.time_of(volume.name))
+        good_time = (last.goodTime if last else 0.0) if data.flaw else time
         verified_time = before.verifiedTime if before else 0.0
         mark = data.flaw or data.consistency.value
-        last = LastBackup(int(manifest.time), mark, good_time, verified_time, manifest.sequence)
+        last = LastBackup(time, mark, good_time, verified_time, manifest.sequence)
     return None if last == before else volume.patch(replace(volume.record, backup=last))

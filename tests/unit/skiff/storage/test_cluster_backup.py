@@ -9,6 +9,8 @@ import pytest
 
 from component_base.tasks import wait_for_first
 from contracts.storage_operations import Phase
+from skiff.backup import copy_choice
+from skiff.backup.copy_choice import Candidate, Goal, Kind
 from skiff.errors import CommandError
 from skiff.storage import cluster_backup
 from skiff.storage.agent.backups import NodeBackups
@@ -206,3 +208,13 @@ async def test_two_slow_nodes_end_up_in_one_backup(site: Site) -> None:
     site.cluster.report = lambda text: released.set() if text == "waiting for node a" else None
     assert await site.coordinate("w") == []
     assert (site.contents(), upload.call_count) == (["w", "aw"], 1)
+
+
+async def test_a_late_part_does_not_pass_for_newer_than_a_replica_from_meanwhile(site: Site) -> None:
+    late = await site.start_with_stalled("w")
+    replica = Candidate(kind=Kind.REPLICA, name="replica", volumes=("pvc-4",), node="a", time=site.cluster.clock.now())
+    site.resume()
+    await late
+    copies = [replica, *copy_choice.in_backups(site.backups, {"pvc-4": "far/db"})]
+    assert copy_choice.choose(copies, replica.volumes, Goal.CONTINUE).chosen == replica
+    assert copy_choice.in_backups(site.backups, {"pvc-1": "shop/data"})[-1].time > replica.time

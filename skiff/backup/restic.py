@@ -202,6 +202,8 @@ class Restic:
             # restic skips them, and succeeds.
             self.unreadable_snapshots = sorted(set(re.findall(r"load snapshot ([0-9a-f]{8})", _errors(result))))
             return orjson.loads(result.stdout) or []
+        except orjson.JSONDecodeError:
+            raise ResticError(f"repository {self.access} cannot be listed: {_error_message(result)}") from None
         except ResticError as error:
             if not create or "unable to open config file" not in str(error):
                 raise

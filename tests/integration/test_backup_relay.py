@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import json
 import os
 import re
 import subprocess
@@ -198,3 +199,24 @@ def test_the_lock_of_a_running_restic_with_the_same_cache_is_not_stale(storage: 
     path.write_bytes(content)  # as if it had been killed
     coordinator.remove_stale_locks()
     assert not path.exists()
+
+
+def test_snapshots_must_be_well_formed_and_small_in_sum(storage: Path) -> None:
+    def add(**fields: object) -> int:
+        snapshot = {"time": "2026-01-02T03:04:05.6+01:00", "tree": "a" * 64, "tags": [TAG]} | fields
+        return post(gateway, "snapshots", key.encrypt(json.dumps(snapshot).encode(), os.urandom(16)))
+
+    restic = open_restic(storage)
+    key = RepositoryKey(restic.key())
+    with open_gateway(restic, TAG) as gateway:
+        assert add() == 200
+        for field in ("time", "tree", "parent", "uid", "paths", "summary", "tags"):
+            assert add(**{field: "marker"}) == 403, field
+        assert add(tags=["earlier"]) == 403
+        assert [add(hostname="x" * 1_000_000) for _ in range(9)] == [200] * 8 + [403]
+
+
+def test_an_unreadable_listing_is_a_failure_of_that_repository(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"", stderr=b"marker")))
+    with pytest.raises(ResticError, match="marker"):
+        open_restic("rest:worker").snapshots()

@@ -30,7 +30,7 @@ BLOBS_PER_INDEX = 50_000
 MAX_SNAPSHOT_BYTES = 1 << 20
 #: In one backup. The control plane has to read them all.
 MAX_SNAPSHOTS, MAX_LOCKS = 5000, 100
-_SNAPSHOT_FIELD = re.compile(r"[a-z_]+")
+MAX_TOTAL_SNAPSHOT_BYTES = 8 << 20
 
 
 class Gateway:
@@ -49,6 +49,7 @@ class Gateway:
         self._unindexed: dict[str, list[Blob]] = {}
         self._locks: set[str] = set()
         self._snapshots: set[str] = set()
+        self._snapshot_bytes = 0
         #: Why the last upload was denied or failed. restic would only show the status code.
         self.error = ""
 
@@ -137,9 +138,13 @@ class Gateway:
         """With the tag of this backup, a snapshot cannot pass for one from before there were manifests."""
         if len(content) > MAX_SNAPSHOT_BYTES:
             raise ValueError("it is too large")
-        snapshot = json.loads(_decompress(self._key.decrypt(content)))
-        is_plain = isinstance(snapshot, dict) and all(map(_SNAPSHOT_FIELD.fullmatch, snapshot))
-        if not (is_plain and isinstance(snapshot.get("tags"), list) and self._tag in snapshot["tags"]):
+        snapshot = _decompress(self._key.decrypt(content))
+        with self._mutex:
+            self._snapshot_bytes += len(snapshot)
+        # At the limit, `_decompress` has left out a rest of any size.
+        if len(snapshot) >= MAX_SNAPSHOT_BYTES or self._snapshot_bytes > MAX_TOTAL_SNAPSHOT_BYTES:
+            raise ValueError("the snapshots of this backup are too large")
+        if self._tag not in restic_format.snapshot_tags(snapshot):
             raise ValueError("it does not belong to this backup")
 
 

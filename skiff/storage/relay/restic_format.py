@@ -1,12 +1,15 @@
-"""Reads the headers of restic's pack files, and writes its index files. Pure.
+"""Reads restic's snapshots and the headers of its pack files, and writes its index files. Pure.
 
 Source: "Repository Format" in restic's design document, for the versions 1 and 2. All functions raise ValueError.
 """
 
 import json
+import re
 import struct
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Annotated
 
 import msgspec
 from cryptography.exceptions import InvalidSignature
@@ -16,6 +19,31 @@ from cryptography.hazmat.primitives.poly1305 import Poly1305
 NONCE_BYTES, MAC_BYTES = 16, 16
 MAX_HEADER_BYTES = 16 << 20
 _PLAIN_ENTRY, _COMPRESSED_ENTRY = struct.Struct("<BI32s"), struct.Struct("<BII32s")
+_TIME = r"(?a)\A\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[-+][01]\d:[0-5]\d)\Z"
+_Time = Annotated[str, msgspec.Meta(pattern=_TIME)]
+_Id = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
+_Owner = Annotated[int, msgspec.Meta(ge=0, lt=1 << 32)]
+
+
+class _Summary(msgspec.Struct):
+    backup_start: _Time
+    backup_end: _Time
+
+
+class _Snapshot(msgspec.Struct):
+    time: _Time
+    tree: _Id
+    parent: _Id | None = None
+    original: _Id | None = None
+    paths: tuple[str, ...] = ()
+    excludes: tuple[str, ...] = ()
+    tags: tuple[str, ...] = ()
+    hostname: str = ""
+    username: str = ""
+    program_version: str = ""
+    uid: _Owner = 0
+    gid: _Owner = 0
+    summary: _Summary | None = None
 
 
 class Blob(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -77,6 +105,23 @@ def pack_blobs(key: RepositoryKey, pack: bytes) -> list[Blob]:
     if offset != end:
         raise ValueError("its header does not match its size")
     return blobs
+
+
+def snapshot_tags(content: bytes) -> Sequence[str]:
+    """Returns the tags in a snapshot's JSON. Its other fields must have their types, too."""
+    json.loads(content, object_pairs_hook=_check_field_names)
+    try:
+        snapshot = msgspec.json.decode(content, type=_Snapshot)
+    except msgspec.DecodeError as error:
+        raise ValueError(f"it is malformed: {error}") from None
+    datetime.fromisoformat(snapshot.time)
+    return snapshot.tags
+
+
+def _check_field_names(pairs: Sequence[tuple[str, object]]) -> None:
+    """Parsers differ in what they make of other spellings and of repetitions."""
+    if len({name for name, _ in pairs if re.fullmatch("[a-z0-9_]+", name)}) < len(pairs):
+        raise ValueError("its fields are ambiguous")
 
 
 def encode_index(packs: Mapping[str, Sequence[Blob]]) -> bytes:

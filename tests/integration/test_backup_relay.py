@@ -220,3 +220,15 @@ def test_an_unreadable_listing_is_a_failure_of_that_repository(monkeypatch: pyte
     monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"", stderr=b"marker")))
     with pytest.raises(ResticError, match="marker"):
         open_restic("rest:worker").snapshots()
+
+
+def test_restic_may_repeat_an_upload_whose_response_was_late(storage: Path, tmp_path: Path) -> None:
+    restic = open_restic(storage)
+    restic.backup(tmp_path / "source", ["volume"], "w", [TAG])
+    uploads = [(kind, *file) for kind in ("data", "snapshots") for file in files_of(storage / kind).items()]
+    for path in (*(path for _, path, _ in uploads), *storage.glob("index/*")):
+        path.unlink()
+    with open_gateway(restic, TAG) as gateway:
+        assert {post(gateway, kind, content) for kind, _, content in uploads * 2} == {200}
+    assert len(files_of(storage / "index")) == 1
+    assert not restic.check("1/1").error

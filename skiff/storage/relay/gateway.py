@@ -48,6 +48,7 @@ class Gateway:
         self._mutex = threading.Lock()
         self._unindexed: dict[str, list[Blob]] = {}
         self._locks: set[str] = set()
+        self._packs: set[str] = set()
         self._snapshots: set[str] = set()
         self._snapshot_bytes = 0
         #: Why the last upload was denied or failed. restic would only show the status code.
@@ -96,6 +97,8 @@ class Gateway:
     def _add(self, kind: str, name: str, content: bytes) -> None:
         if hashlib.sha256(content).hexdigest() != name:
             raise ValueError("its name is not its checksum")
+        if name in {"data": self._packs, "snapshots": self._snapshots, "locks": self._locks}.get(kind, ()):
+            return  # on a slow link, restic gives up waiting and sends a file again
         if kind == "data":
             self._add_pack(name, content)
         elif kind == "index":  # restic does not read its own index files back by name
@@ -121,6 +124,7 @@ class Gateway:
                 raise ValueError(f"the repository already has blob {blob.id[:8]}")
         self._backend.create("data", name, content)
         with self._mutex:
+            self._packs.add(name)
             self._unindexed[name] = blobs
             is_full = sum(map(len, self._unindexed.values())) >= BLOBS_PER_INDEX
         if is_full:

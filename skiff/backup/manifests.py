@@ -94,7 +94,8 @@ def _with_data(volume: ManifestVolume, saved: VolumeBackup) -> ManifestVolume:
 
 
 def _bounded(text: str) -> str:
-    return escape_control_chars(text[:MAX_TEXT])
+    """Returns at most MAX_TEXT bytes, since a manifest must fit into the API and on restic's command line."""
+    return escape_control_chars(text[:MAX_TEXT]).encode()[:MAX_TEXT].decode(errors="ignore")
 
 
 def saved_data(volume: ManifestVolume) -> VolumeBackup:

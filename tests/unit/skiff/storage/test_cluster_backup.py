@@ -5,7 +5,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from unittest.mock import AsyncMock
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
 from component_base.tasks import wait_for_first
 from contracts.storage_operations import Phase
@@ -13,7 +15,7 @@ from skiff.backup import copy_choice
 from skiff.backup.copy_choice import Candidate, Goal, Kind
 from skiff.errors import CommandError
 from skiff.storage import cluster_backup
-from skiff.storage.agent.backups import NodeBackups
+from skiff.storage.agent.backups import NodeBackups, Outcome
 from tests.unit.skiff.backup.fakes import FakeNode
 
 
@@ -218,3 +220,15 @@ async def test_a_late_part_does_not_pass_for_newer_than_a_replica_from_meanwhile
     copies = [replica, *copy_choice.in_backups(site.backups, {"pvc-4": "far/db"})]
     assert copy_choice.choose(copies, replica.volumes, Goal.CONTINUE).chosen == replica
     assert copy_choice.in_backups(site.backups, {"pvc-1": "shop/data"})[-1].time > replica.time
+
+
+async def test_a_worker_cannot_make_the_manifest_too_large_for_the_api(site: Site) -> None:
+    async def inflate(write_part: Callable[[], Awaitable[Outcome]]) -> Outcome:
+        outcome = await write_part()
+        names, text = [f"pvc-x{number}" for number in range(300)], "\U000e0001" * 1000
+        stored = dict.fromkeys(names, replace(outcome.backup.stored["pvc-4"], group=text))
+        return replace(outcome, backup=replace(outcome.backup, volumes=dict.fromkeys(names, text), stored=stored))
+
+    site.overrides["w", NodeBackups.write_part] = inflate
+    await site.coordinate()
+    assert len(msgspec.json.encode(site.backups[0])) < 250_000

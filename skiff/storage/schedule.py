@@ -181,8 +181,12 @@ async def _on_each(cluster: Cluster, nodes: Mapping[str, Obj], work: Callable[[A
 
 async def carry_over(cluster: Cluster) -> None:
     """Publishes this control-plane node's schedules if an earlier version wrote them, or a restore has lost them."""
-    if not cluster.layout.backup_credentials.exists() and (legacy := legacy_schedule.load(cluster.layout)):
-        await _adopt(cluster, legacy)
+    # Another node's backup can create the file before this runs.
+    inherited = credentials.load(cluster.layout).get(credentials.INHERITED)
+    if inherited and (legacy := legacy_schedule.load(cluster.layout)):
+        is_unclaimed = legacy.is_own and legacy.access == inherited.access
+        if is_unclaimed or not cluster.layout.backup_credentials.exists():
+            await _adopt(cluster, legacy)
     stored = credentials.load(cluster.layout)
     schedules = await read_all(cluster) if stored else {}
     for name, entry in stored.items():

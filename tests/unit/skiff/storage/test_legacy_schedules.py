@@ -140,3 +140,11 @@ def test_a_worker_ends_only_its_own_schedule_and_asks(site: FakeNode, revision: 
     file = write_old_file(site, "w", MAIN.for_worker("w"), revision)
     site.skiff(f"backup schedule off {flag}", int(stays), "w")
     assert file.exists() == stays
+
+
+def test_a_nodes_own_schedule_carries_over_also_after_another_has_shared_credentials(site: FakeNode) -> None:
+    write_old_file(site, "a", OWN, 0)
+    credentials.save(site.layout, "default", credentials.inherited(MAIN))
+    assert start(site) == {"default": (str(MAIN), 30, 12), "node-a": (str(OWN), 30, 12)}
+    site.skiff("backup schedule off --name=node-a")
+    assert start(site) == {"default": (str(MAIN), 30, 12)}

@@ -232,3 +232,11 @@ def test_restic_may_repeat_an_upload_whose_response_was_late(storage: Path, tmp_
         assert {post(gateway, kind, content) for kind, _, content in uploads * 2} == {200}
     assert len(files_of(storage / "index")) == 1
     assert not restic.check("1/1").error
+
+
+def test_a_compressed_file_is_checked_to_its_end(storage: Path) -> None:
+    restic, frame = open_restic(storage), b"\2" + subprocess.check_output(["zstd"], input=b"{}")
+    key = RepositoryKey(restic.key())
+    with open_gateway(restic, TAG) as gateway:
+        codes = [post(gateway, "locks", key.encrypt(frame + rest, os.urandom(16))) for rest in (b"", b"marker")]
+    assert codes == [200, 403]

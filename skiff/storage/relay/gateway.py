@@ -109,7 +109,7 @@ class Gateway:
             self._backend.create(kind, name, content)
             self._snapshots.add(name)
         elif kind == "locks" and len(self._locks) < MAX_LOCKS and len(content) < MAX_SNAPSHOT_BYTES:
-            self._key.decrypt(content)
+            _decompress(self._key.decrypt(content))
             self._backend.create(kind, name, content)
             self._locks.add(name)
         else:
@@ -145,15 +145,14 @@ class Gateway:
         snapshot = _decompress(self._key.decrypt(content))
         with self._mutex:
             self._snapshot_bytes += len(snapshot)
-        # At the limit, `_decompress` has left out a rest of any size.
-        if len(snapshot) >= MAX_SNAPSHOT_BYTES or self._snapshot_bytes > MAX_TOTAL_SNAPSHOT_BYTES:
+        if self._snapshot_bytes > MAX_TOTAL_SNAPSHOT_BYTES:
             raise ValueError("the snapshots of this backup are too large")
         if self._tag not in restic_format.snapshot_tags(snapshot):
             raise ValueError("it does not belong to this backup")
 
 
 def _decompress(plaintext: bytes) -> bytes:
-    """Returns at most MAX_SNAPSHOT_BYTES of a file's JSON. Version 2 marks Zstandard by a first byte of 2."""
+    """Returns a file's JSON. Version 2 marks Zstandard by a first byte of 2. Raises ValueError."""
     if plaintext[0] != 2:
         return plaintext
     with tempfile.TemporaryFile(buffering=0) as file:
@@ -162,7 +161,9 @@ def _decompress(plaintext: bytes) -> bytes:
         with subprocesses.start(["zstd", "-dqq"], stdin=file, stdout=subprocess.PIPE) as process:
             assert process.stdout is not None
             content = process.stdout.read(MAX_SNAPSHOT_BYTES)
-            process.kill()
+            if len(content) == MAX_SNAPSHOT_BYTES or process.wait():
+                process.kill()
+                raise ValueError("it is too large, or cannot be decompressed")
     return content
 
 

@@ -43,6 +43,8 @@ PROGRESS_SECONDS = 5.0
 SPACE_CHECK_SECONDS = 0.1
 #: restic itself retries an unreachable server for up to 15 minutes.
 CONNECT_SECONDS = 120.0
+#: Without a cache, a listing downloads a file for each volume of each backup.
+LIST_SECONDS = 3600.0
 MAX_SECONDS = 7 * 86_400.0
 #: Pruning locks the repository exclusively, and all control-plane nodes share it.
 LOCK_ATTEMPTS, LOCK_PAUSE_SECONDS = 60, 10.0
@@ -74,6 +76,10 @@ class ResticError(CommandError):
     @property
     def is_missing_repository(self) -> bool:
         return bool(_NO_REPOSITORY.search(str(self)))
+
+
+class _TimeoutError(ResticError):
+    """restic was killed, since it took too long."""
 
 
 def read_password(file: Path | None) -> str:
@@ -198,7 +204,7 @@ class Restic:
     def snapshots(self, create: bool = False) -> list[dict[str, Any]]:
         """Returns all snapshots as restic describes them. With `create`, initializes a missing repository."""
         try:
-            result = self._run("snapshots", "--json", "--no-lock", timeout=CONNECT_SECONDS)
+            result = self._list_snapshots()
             # restic skips them, and succeeds.
             self.unreadable_snapshots = sorted(set(re.findall(r"load snapshot ([0-9a-f]{8})", _errors(result))))
             return orjson.loads(result.stdout) or []
@@ -212,6 +218,16 @@ class Restic:
         self._run("init", timeout=CONNECT_SECONDS)
         self._report(f"created repository {self.access}; without its password nothing can be restored")
         return []
+
+    def _list_snapshots(self) -> subprocess.CompletedProcess[bytes]:
+        run = partial(self._run, "snapshots", "--json", "--no-lock")
+        try:
+            return run(timeout=CONNECT_SECONDS)
+        except _TimeoutError:
+            if self.cache:  # the next attempt continues
+                raise
+        self._run("cat", "config", "--no-lock", timeout=CONNECT_SECONDS / 6)
+        return run(timeout=LIST_SECONDS)
 
     def _create_directory(self, directory: Path) -> None:
         """Creates the repository's directory, but not where a link that anyone on a NAS may have made points."""
@@ -529,7 +545,7 @@ class Restic:
                     progress = restic_output.progress((expired.output or b"")[-4096:])
                     self._report(f"restic {arguments[0]}: {progress}")
             process.kill()
-        raise ResticError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
+        raise _TimeoutError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
 
     def _check_space(self, written: Sequence[Path]) -> None:
         if self._reserve:

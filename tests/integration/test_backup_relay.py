@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 from unittest.mock import AsyncMock, Mock
 
 import httpx
@@ -240,3 +240,15 @@ def test_a_compressed_file_is_checked_to_its_end(storage: Path) -> None:
     with open_gateway(restic, TAG) as gateway:
         codes = [post(gateway, "locks", key.encrypt(frame + rest, os.urandom(16))) for rest in (b"", b"marker")]
     assert codes == [200, 403]
+
+
+def test_a_long_listing_is_awaited_if_the_storage_responds(storage: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def run_once(self: Restic, arguments: list[str], data: Any, timeout: float, *rest: Any) -> object:
+        return real(self, arguments, data, 0 if timeout < seconds.get(arguments[0], 0) else timeout, *rest)
+
+    real, seconds = Restic._run_once, {"snapshots": 600}
+    monkeypatch.setattr(Restic, "_run_once", run_once)
+    assert open_restic(storage).snapshots() == []
+    seconds["cat"] = 600
+    with pytest.raises(ResticError, match="timed out"):
+        open_restic(storage).snapshots()

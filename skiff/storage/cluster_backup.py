@@ -195,9 +195,8 @@ class _Backup:
             )
         for backup in own if self._earlier is not None else ():
             for name in self._finished() if backup.id not in (self._earlier or ()) else ():
-                if (
-                    backup.run != request.run and backup.node(name).snapshot
-                ):  # a later sequence must not have older data
+                # A later sequence must not have older data.
+                if backup.run != request.run and backup.node(name).snapshot:
                     del self._parts[name]
         if self._earlier is None:
             known = await repository_lease.published(self._cluster)

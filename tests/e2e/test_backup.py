@@ -47,6 +47,8 @@ spec:
 ---
 {apiVersion: v1, kind: Service, metadata: {name: app}, spec: {selector: {app: app}, ports: [{port: 80}]}}
 """.replace("TOOLBOX", TOOLBOX_IMAGE)
+#: For `kubectl annotate`. Earlier versions do not pause a pod with hooks, so its restored volume would be held.
+WITHOUT_HOOKS = "backup.skiff.dev/pre-hook-", "backup.skiff.dev/post-hook-"
 
 
 def test_a_deleted_namespace_is_restored(cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from skiff.backup import worker_passwords
 from skiff.node.config.settings import Layout
+from tests.e2e.test_backup import WITHOUT_HOOKS
 from tests.e2e.test_cluster_backups import listed
 from tests.e2e.test_disaster_recovery import deploy_movable, kubectl, repository_flags, shell, skiff, start_s3
 from tests.support.hosts.host import Host
@@ -35,6 +36,7 @@ def hosts() -> Iterator[list[Host]]:
             words = re.findall(r"join --.*", earlier(a, "token", "create"))[0].split()
             earlier(worker, *words, "--no-kubeconfig", worker.cgroup_flag)
             deploy_movable(a, worker)
+            kubectl(a, "annotate", "-n", worker.name, "pod/app-0", *WITHOUT_HOOKS)
         yield created
 
 

@@ -20,7 +20,7 @@ import pytest
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, kubectls
-from tests.e2e.test_backup import APPLICATION
+from tests.e2e.test_backup import APPLICATION, WITHOUT_HOOKS
 from tests.e2e.test_disaster_recovery import repository_flags, shell
 from tests.e2e.test_self_healing import ready_pods, web
 from tests.support.backup_commands import subcommand
@@ -135,6 +135,7 @@ def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore
     create_repository(repository, "main")
     kubectl("apply", "-f", "-", input=APPLICATION)
     shell(earlier, "echo saved | tee /data/file")
+    kubectl("annotate", "pod/app-0", *WITHOUT_HOOKS)
     flags = *repository_flags(earlier, repository), f"--state-dir={earlier.directory}"
     command = FROM / ".venv/bin/skiff", "backup"
     words = subcommand(earlier.run(*command, "--help").stdout, "schedule", "set")

@@ -53,7 +53,7 @@ def docker_host() -> Iterator[Host]:
             host.run("mount", "--bind", "--read-only", root / "usr", "/usr")
             host.sh("ldconfig -X; rm -rf /etc/docker")
             host.start("dockerd", "dockerd", f"--cgroup-parent=/{host.namespace}")
-            eventually(lambda: host.run("docker", "info"), "Docker", 60)
+            eventually(lambda: host.run("docker", "version", check=False).returncode == 0, "Docker", 60)
             (archive := directory / "toolbox.tar").write_bytes(oci_archive(toolbox_image()))
             host.run("docker", "load", "--input", archive)
             yield host

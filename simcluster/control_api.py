@@ -1,7 +1,9 @@
 """The control API behind `skiff.testing`: object access, the clock, simulated nodes, faults and failure reports."""
 
 import asyncio
+import base64
 import logging
+import ssl
 from collections import Counter, deque
 from dataclasses import astuple
 from typing import Any
@@ -11,6 +13,7 @@ from apimachinery.quantity import Quantity
 from apimachinery.selectors import parse_labels
 from apiserver.request import traffic_recorder
 from component_base.logs import TextFormatter
+from component_base.pki import CertificateAuthority
 from component_base.rng import seeded
 from component_base.tasks import wait_for_first
 from kubeclient.rest import RestClient
@@ -21,6 +24,7 @@ from simcluster.fake_nodes import HEARTBEAT_SECONDS, FakeNodes
 from simcluster.fault_injection import READS, WRITES, Fault
 from simcluster.memory_transport import cluster_loop
 from simcluster.object_client import InvalidRequestError, ObjectClient
+from simcluster.operator_tracker import OperatorProgress
 from simcluster.rbac_recorder import Record
 
 OWNER = "skiff-testing"
@@ -157,6 +161,25 @@ class ControlApi(ObjectClient):
         self._fake_nodes.register_images(patterns, address)
 
     # External clients
+
+    async def issue_admin_credentials(self) -> dict[str, str]:
+        """Returns the `user` of a kubeconfig with a new certificate for the administrator."""
+        issuer = CertificateAuthority.load(self._directory / "ca.crt", self._directory / "ca.key")
+        pair = issuer.issue("kubernetes-admin", organizations=["system:masters"])
+        fields = {"client-certificate-data": pair.certificate, "client-key-data": pair.key}
+        return {name: base64.b64encode(value).decode() for name, value in fields.items()}
+
+    async def track_operator(self, user: dict[str, str]) -> int:
+        """Starts to follow the requests of a kubeconfig's `user`, and returns a number for `operator_progress`."""
+        pem = base64.b64decode(user.get("client-certificate-data", "")).decode()
+        operators = self._fault_injector.operator_tracker.operators
+        operators.append(OperatorProgress(ssl.PEM_cert_to_DER_cert(pem) if pem else user.get("token", "")))
+        return len(operators) - 1
+
+    async def operator_progress(self, number: int) -> tuple[bool, bool]:
+        """Returns whether an operator has sent any request, and whether it has started a watch."""
+        operator = self._fault_injector.operator_tracker.operators[number]
+        return operator.has_connected, operator.has_watched
 
     async def rbac_records(self) -> list[Record]:
         """Returns the permissions that clients were granted, used and denied."""

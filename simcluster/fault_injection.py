@@ -19,6 +19,7 @@ from component_base.rng import Rng
 from serving.http1_protocol import Http1Protocol
 from serving.http_server import App
 from serving.request_cycle import Header
+from simcluster.operator_tracker import OperatorTracker
 
 READS = ("get", "list", "watch")
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
@@ -142,9 +143,15 @@ class FaultInjector:
         self._watches: list[tuple[RecordedRequest, Any]] = []
         #: Loop time of the last request or response; in the future while a response is delayed.
         self.last_activity = 0.0
+        self.operator_tracker = OperatorTracker()
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         head = RequestHead.of(scope) if scope["type"] == "http" else None
+        if head is not None and self.operator_tracker.operators:
+            token = head.headers.get("authorization", "").rpartition(" ")[2]
+            certificate = scope["extensions"]["skiff.tls"]["client_certificate"]
+            self.operator_tracker.record_request(certificate or token, head.target.verb)
+            self.record_activity()  # kopf runs discovery between its first watches
         if head is None or not head.target.resource:
             await self._app(scope, receive, send)
             return

@@ -28,11 +28,6 @@ spec:
 SITE = {"apiVersion": "example.org/v1", "kind": "Website", "metadata": {"name": "w"}, "spec": {"image": "web:1"}}
 
 
-@kopf.on.login()
-def login(**known):
-    return kopf.login_with_kubeconfig(**known)
-
-
 @kopf.on.create("example.org", "v1", "websites")
 async def create(spec, patch, **_):
     patch.status["image"] = spec["image"]

@@ -46,7 +46,7 @@ class KubeconfigCluster(Cluster):
         )
         self.document = copy.deepcopy(kubeconfig)
         self.context(self.document)["namespace"] = self.namespace = namespace
-        self._checks = []
+        self._operators = []
         self._runner = asyncio.Runner()
         self._client = exec_credentials.ExecAuthClient(config, "skiffctl-learn")
         self._objects = _StreamingObjectClient(self._client, FIELD_MANAGER)

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import contextlib
 import functools
+import inspect
 import itertools
 import json
 import random
@@ -20,8 +21,10 @@ from skiff.testing.control_connection import ClusterError as ClusterError
 from skiff.testing.control_connection import ControlConnection
 from skiff.testing.entrypoints import Entrypoint
 from skiff.testing.fork_server import ForkServer
-from skiff.testing.kubeconfig import write_kubeconfig
+from skiff.testing.kubeconfig import copy_kubeconfig, write_kubeconfig
 from skiff.testing.local_runtime import LocalRuntime
+from skiff.testing.objects import is_met as is_met
+from skiff.testing.objects import read_manifest, satisfies
 from skiff.testing.snapshot import Snapshot, copy_volumes
 from skiff.testing.trace import Trace
 
@@ -137,7 +140,7 @@ class Cluster:
 
     def _use(self, control: ControlConnection, directory: Path) -> None:
         self._control = control
-        self._checks: list[operators.Check] = []
+        self._operators: list[operators.RunningOperator] = []
         self._numbers = itertools.count(1)
         self._runtime: LocalRuntime | None = None
         credentials = self._control.greeting
@@ -169,6 +172,8 @@ class Cluster:
         Running containers of registered images start again in it. Operators, client connections, recorded requests and
         injected faults are not copied. This cluster keeps running. `timeout` is that of `wait_until_idle`.
         """
+        for operator in self._operators:
+            operator.wait_until_started(timeout)
         return Snapshot(self._call("snapshot", timeout=timeout), self.namespace, self._runtime)
 
     # Objects
@@ -179,7 +184,7 @@ class Cluster:
         Each manifest is a dict, YAML or JSON text, or the path of a file or directory (searched recursively). On
         return, new CRDs are served and new Namespaces have their default ServiceAccount.
         """
-        objects = [source for manifest in manifests for source in _read_manifest(manifest)]
+        objects = [source for manifest in manifests for source in read_manifest(manifest)]
         return self._call("apply", objects=objects, namespace=self.namespace)
 
     def create(self, manifest: str | Obj) -> Obj:
@@ -261,9 +266,9 @@ class Cluster:
         deadline = time.monotonic() + timeout
         namespace = namespace or self.namespace
         obj = self.get(resource, namespace)
-        while not _satisfies(obj, condition):
-            for check in self._checks:
-                check()
+        while not satisfies(obj, condition):
+            for operator in self._operators:
+                operator.check()
             remaining = deadline - time.monotonic()
             if remaining <= 0:
                 status = json.dumps(obj.get("status"), indent=2) if obj else "there is no such object"
@@ -285,8 +290,15 @@ class Cluster:
         Call it before asserting that something has not happened. After `timeout` seconds, raises a ClusterError that
         names the busiest clients. It also waits for init containers and Job containers of registered images, up to
         30 s from their start, as does `advance_clock`.
+
+        It first waits until each operator of `run_operator` has started a watch, or for 30 s if one sends only other
+        requests. Raises the error of an operator that has failed, or has exited without any request.
         """
+        for operator in self._operators:
+            operator.wait_until_started(timeout)
         self._call("wait_until_idle", timeout=timeout)
+        for operator in self._operators:
+            operator.check()
 
     @property
     def async_(self) -> AsyncCluster:
@@ -434,20 +446,32 @@ class Cluster:
         """Runs an operator for the duration of a `with` block.
 
         `operator` is a coroutine function such as `kopf.operator` (run in a thread), a function (run in a forked
-        process) or a command. It gets `args` and `kwargs`, and finds the cluster by KUBECONFIG. If it fails, `wait`
-        and the end of the block raise its error.
+        process) or a command. It gets `args` and `kwargs`, and finds the cluster by KUBECONFIG. If it fails, `wait`,
+        `wait_until_idle` and the end of the block raise its error.
 
         With `service_account`, "NAME" or "NAMESPACE/NAME", the operator has only that ServiceAccount's permissions;
         otherwise it is a cluster administrator. A coroutine shares KUBECONFIG with the test, so clients that the test
         creates inside the block need `cluster.kubeconfig` to be administrators. This object's methods always are.
         """
         kubeconfig = self.service_account_kubeconfig(service_account) if service_account else self.kubeconfig
+        kubeconfig, progress = self._track_operator(kubeconfig, in_thread=inspect.iscoroutinefunction(operator))
         with operators.running(operator, args, kwargs, kubeconfig) as check:
-            self._checks.append(check)
+            self._operators.append(running := operators.RunningOperator(check, progress))
             try:
                 yield
             finally:
-                self._checks.remove(check)
+                self._operators.remove(running)
+
+    def _track_operator(self, kubeconfig: Path, in_thread: bool) -> tuple[Path, operators.Progress]:
+        """Returns a kubeconfig by whose credentials the cluster recognizes a new operator, and its progress."""
+        user = {}
+        if kubeconfig != self.kubeconfig:
+            user = json.loads(kubeconfig.read_text())["users"][0]["user"]
+        elif not in_thread:  # threads share KUBECONFIG
+            user = self._call("issue_admin_credentials")
+            kubeconfig = copy_kubeconfig(kubeconfig, f"kubeconfig-{next(self._numbers)}", user)
+        number = self._call("track_operator", user=user)
+        return kubeconfig, functools.partial(self._call, "operator_progress", number=number)
 
     def service_account_kubeconfig(self, service_account: str) -> Path:
         """Returns the path of a kubeconfig for a ServiceAccount, given as "NAME" or "NAMESPACE/NAME".
@@ -560,36 +584,6 @@ class Cluster:
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
         return self._control.call(method, arguments)
-
-
-def _read_manifest(manifest: str | Path | Obj) -> list[tuple[str, str | Obj]]:
-    """Returns (file name, content) pairs. A string is a path unless it contains a line break or begins with `{`."""
-    if isinstance(manifest, dict):
-        return [("", manifest)]
-    if isinstance(manifest, str) and ("\n" in manifest or manifest.lstrip().startswith("{")):
-        return [("", manifest)]
-    path = Path(manifest)
-    files = sorted(file for file in path.rglob("*") if file.suffix in (".yaml", ".yml", ".json"))
-    return [(str(file), file.read_text()) for file in (files if path.is_dir() else [path])]
-
-
-def _satisfies(obj: Obj | None, condition: str | Callable[[Obj], Any]) -> bool:
-    if condition == "deleted":
-        return obj is None
-    return obj is not None and (is_met(obj, condition) if isinstance(condition, str) else bool(condition(obj)))
-
-
-def is_met(obj: Obj, name: str, value: str = "true") -> bool:
-    """Evaluates a condition like `kubectl wait --for=condition=NAME=VALUE`, ignoring a status of an older
-    generation.
-    """
-    status = obj.get("status") or {}
-    for condition in status.get("conditions") or ():
-        if str(condition.get("type", "")).lower() == name.lower():
-            seen = condition.get("observedGeneration") or status.get("observedGeneration")
-            is_old = seen is not None and seen < obj["metadata"].get("generation", 0)
-            return not is_old and str(condition.get("status", "")).lower() == value.lower()
-    return False
 
 
 def _base64(text: str) -> str:

@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 from skiff.testing.cluster import Cluster, ClusterError
 from skiff.testing.control_connection import ControlConnection
 from skiff.testing.fork_server import PACKAGES
+from skiff.testing.operators import Progress
 
 #: The calls of the control API that only a simulated cluster has, and the methods that make them.
 _SIMULATED_CALLS = {
@@ -90,6 +91,9 @@ class ContainerCluster(Cluster):
         result = subprocess.run(command, env=environment, capture_output=True, errors="replace", check=False)
         if result.returncode:
             raise ClusterError(f"skiff {' '.join(arguments)} failed:\n{result.stderr}")
+
+    def _track_operator(self, kubeconfig: Path, in_thread: bool) -> tuple[Path, Progress]:
+        return kubeconfig, lambda: _reject("wait_until_idle or snapshot")
 
     def _denials(self) -> str:
         return ""

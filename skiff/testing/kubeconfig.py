@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from types import ModuleType
 
 #: Python clients that read KUBECONFIG only once, when they are imported.
 _CLIENTS = ("kubernetes.config.kube_config", "kubernetes_asyncio.config.kube_config")
@@ -24,6 +25,18 @@ def write_kubeconfig(path: Path, server: str, ca_bundle: str, user: Mapping[str,
     }
     path.touch(0o600)
     path.chmod(0o600)  # it may have existed
+    path.write_text(json.dumps(config, indent=1))
+    return path
+
+
+def copy_kubeconfig(original: Path, name: str, admin: Mapping[str, str]) -> Path:
+    """Writes a copy with other credentials for the administrator next to a kubeconfig, and returns its path."""
+    import yaml  # `kubectl config` may have rewritten the file; few tests get here
+
+    config = yaml.safe_load(original.read_text())
+    config["users"] = [user | {"user": admin} if user["name"] == "admin" else user for user in config["users"]]
+    path = original.with_name(name)
+    path.touch(0o600)
     path.write_text(json.dumps(config, indent=1))
     return path
 
@@ -49,3 +62,18 @@ def _set_default(path: str | None) -> None:
             vars(sys.modules[name])["KUBE_CONFIG_DEFAULT_LOCATION"] = path or "~/.kube/config"
     if "kr8s._api" in sys.modules:  # its cache would return clients of the previous kubeconfig
         sys.modules["kr8s._api"].Api._instances = {}
+    if path and "kopf" in sys.modules:
+        _restore_kopf_login(sys.modules["kopf"])
+
+
+def _restore_kopf_login(kopf: ModuleType) -> None:
+    """Gives kopf the fallback logins that it would have chosen if KUBECONFIG had been set when it was imported.
+
+    A login handler of the operator takes precedence, as always. kopf has no public API for fallbacks.
+    """
+    registry = kopf.get_default_registry()
+    with contextlib.suppress(AttributeError, TypeError):  # with other internals, kopf's own LoginError remains
+        present = {handler.id for handler in registry._activities.get_all_handlers()}
+        for handler in type(registry)()._activities.get_all_handlers():
+            if handler.id not in present:
+                registry._activities.append(handler)

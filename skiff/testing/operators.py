@@ -8,20 +8,51 @@ import os
 import shlex
 import subprocess
 import threading
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
+from skiff.testing.control_connection import ClusterError
 from skiff.testing.kubeconfig import use_kubeconfig
 
 #: How long an operator may take to become ready (kopf tells when it is), and to stop.
 READY_SECONDS = 30.0
 STOP_SECONDS = 10.0
+POLL_SECONDS = 0.02
+
+#: Raises the operator's error if it has failed. Returns whether it still runs.
+Check = Callable[[], bool]
+#: Returns whether the operator has sent any request, and whether it has started a watch.
+Progress = Callable[[], Sequence[bool]]
 
 
-#: Raises the operator's error if it has failed.
-Check = Callable[[], None]
+class RunningOperator:
+    def __init__(self, check: Check, progress: Progress) -> None:
+        self.check = check
+        self._progress = progress
+        self._connected_at: float | None = None
+
+    def wait_until_started(self, timeout: float) -> None:
+        """Waits for the operator's first watch, or its exit. Raises its error, and ClusterError.
+
+        An operator that polls has started READY_SECONDS after its first request was noticed.
+        """
+        deadline = time.monotonic() + timeout
+        while True:
+            is_running = self.check()
+            has_connected, has_watched = self._progress()
+            now = time.monotonic()
+            if has_connected:
+                self._connected_at = self._connected_at or now
+                if has_watched or not is_running or now >= self._connected_at + READY_SECONDS:
+                    return
+            if not is_running:
+                raise ClusterError("the operator has exited without a request to the cluster; see its captured output")
+            if now >= deadline:
+                raise ClusterError(f"the operator has started no watch after {timeout:g} s; see its captured output")
+            time.sleep(POLL_SECONDS)
 
 
 @contextlib.contextmanager
@@ -77,9 +108,10 @@ def _in_thread(operator: Callable[..., Any], args: Sequence[Any], kwargs: Mappin
         except BaseException as error:  # noqa: BLE001 - the test's thread raises it
             finished.set_exception(error)
 
-    def check() -> None:
-        if finished.done():
+    def check() -> bool:
+        if has_exited := finished.done():
             finished.result()
+        return not has_exited
 
     thread = threading.Thread(target=run, name="operator", daemon=True)
     thread.start()
@@ -108,9 +140,10 @@ def _wait_until_ready(ready: threading.Event, finished: Future[None]) -> None:
 def _watched(process: Any, name: str, code: Callable[[], int | None], wait: Callable[..., Any]) -> Iterator[Check]:
     """`code` and `wait` are those of the process: subprocess and multiprocessing have different names for them."""
 
-    def check() -> None:
-        if code():
-            raise RuntimeError(f"{name} has exited with code {code()}; see its captured output")
+    def check() -> bool:
+        if exit_code := code():
+            raise RuntimeError(f"{name} has exited with code {exit_code}; see its captured output")
+        return exit_code is None
 
     try:
         yield check

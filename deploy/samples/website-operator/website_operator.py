@@ -12,11 +12,6 @@ def configure(settings, **_):
     settings.posting.enabled = False
 
 
-@kopf.on.login()
-def login(**kwargs):
-    return kopf.login_with_kubeconfig(**kwargs) or kopf.login_with_service_account(**kwargs)
-
-
 @kopf.on.create("example.org", "v1", "websites")
 @kopf.on.update("example.org", "v1", "websites")
 def reconcile(name, spec, **_):

@@ -2,6 +2,7 @@
 
 import json
 import logging
+from typing import NamedTuple
 
 from component_base.rpc import CallContext, Code, RpcError
 from cri_shim.containers.users import parse_id
@@ -14,6 +15,16 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 logger = logging.getLogger(__name__)
 OFFICIAL_IMAGE_PREFIX = "docker.io/library/"
+#: For so long, a pull fails if a node that may have a newer build does not respond: the kubelet's first two attempts.
+#: Then this node's copy is used, with a warning, so that pods start during an outage.
+SOURCE_GRACE_NS = 30 * 10**9
+#: After so long, a failed query starts a new grace period. It exceeds the kubelet's longest back-off.
+SOURCE_FAILURE_TTL_NS = 600 * 10**9
+
+
+class _SourceFailure(NamedTuple):
+    since_ns: int
+    warning: str
 
 
 def to_cri_image(info: ImageInfo) -> cri.Image:
@@ -36,6 +47,8 @@ class ImageService:
         self._images = backend.images
         #: Until when each registry domain counts as unreachable, in epoch nanoseconds.
         self._unreachable_until: dict[str, int] = {}
+        #: By ID, the images of which another node may have a newer build.
+        self._source_failures: dict[str, _SourceFailure] = {}
 
     async def list_images(self, request: cri.ListImagesRequest, _: CallContext) -> cri.ListImagesResponse:
         name_filter = request.filter.image.image
@@ -55,6 +68,8 @@ class ImageService:
             response.image.CopyFrom(to_cri_image(image))
             if request.verbose:
                 response.info["info"] = json.dumps({"chainID": image.chain_id, "imageSpec": dict(image.config)})
+                if failure := self._source_failures.get(image.id):
+                    response.info["pullWarning"] = json.dumps(failure.warning)
         describe_pull = self._backend.pull_progress
         if request.verbose and describe_pull is not None and (progress := describe_pull(request.image.image)):
             response.info["pullProgress"] = json.dumps(progress)
@@ -67,7 +82,7 @@ class ImageService:
             domain = parse_reference(name).domain
             if domain == LOCAL_DOMAIN:
                 # Kubelets always pull images with the tag `:latest`.
-                image = await self._find_loaded(name) or await self._images.find(name)
+                image = await self._find_loaded(name, "") or await self._images.find(name)
                 if image is None:
                     hint = f"images of this name are made or loaded on the node: `{self._backend.load_command}`"
                     raise RpcError(Code.NOT_FOUND, f'failed to pull image "{name}": not found; {hint}')
@@ -85,7 +100,7 @@ class ImageService:
         except RegistryError as error:
             # Official images are public, so a denial from docker.io means that the image does not exist.
             may_use_local = not error.denied or parse_reference(name).name.startswith(OFFICIAL_IMAGE_PREFIX)
-            if may_use_local and (loaded := await self._find_loaded(name)):
+            if may_use_local and (loaded := await self._find_loaded(name, f"{error}; ")):
                 logger.info("using locally loaded image %s, as the pull failed: %s", name, error)
                 if not error.not_found and not error.denied:
                     self._unreachable_until[domain] = self._backend.shim.now_ns() + 60 * 10**9
@@ -93,8 +108,12 @@ class ImageService:
             code = Code.NOT_FOUND if error.not_found else Code.PERMISSION_DENIED if error.denied else Code.UNKNOWN
             raise RpcError(code, f'failed to pull and unpack image "{name}": {error}') from error
 
-    async def _find_loaded(self, name: str) -> ImageInfo | None:
-        """Returns the newest image built or loaded under this name, here or on a node that shares its images."""
+    async def _find_loaded(self, name: str, other_errors: str | None = None) -> ImageInfo | None:
+        """Returns the newest image built or loaded under this name, here or on a node that shares its images.
+
+        Raises RpcError if such a node cannot be queried: during the grace period, or if there is no image and no other
+        place to try. `other_errors` says why the others have failed, and is None if one remains.
+        """
         image, reference = await self._images.find(name), parse_reference(name)
         if image is not None and f"{reference.name}@{reference.digest}" in image.loaded_at:
             return image
@@ -103,11 +122,29 @@ class ImageService:
         if self._backend.shared_images is None or reference.digest or (image is not None and image.pinned):
             return image
         loaded_at = image.loaded_at[str(reference)] if image is not None else -1.0
-        return (
-            await self._images.find(name)
-            if await self._backend.shared_images.copy_newer(reference, loaded_at)
-            else image
-        )
+        unchecked = await self._backend.shared_images.copy_newer(reference, loaded_at)
+        image = await self._images.find(name)
+        if not unchecked:
+            self._source_failures.pop(image.id if image else "", None)
+            return image
+        problem = f"cannot get the newest build from {'; '.join(source.description for source in unchecked)}"
+        if image is not None:
+            elapsed = self._record_source_failure(image, f"{problem}; using this node's copy, which may be older")
+            if elapsed >= SOURCE_GRACE_NS or all(source.is_down for source in unchecked):
+                logger.warning("using the local copy of %s: %s", name, problem)
+                return image
+        elif other_errors is None:
+            return None
+        raise RpcError(Code.UNKNOWN, f'failed to pull image "{name}": {other_errors or ""}{problem}')
+
+    def _record_source_failure(self, image: ImageInfo, warning: str) -> int:
+        """Returns the nanoseconds since the queries for this image began to fail."""
+        now = self._backend.shim.now_ns()
+        oldest = now - SOURCE_FAILURE_TTL_NS
+        recent = {key: failure for key, failure in self._source_failures.items() if failure.since_ns > oldest}
+        since = recent[image.id].since_ns if image.id in recent else now
+        self._source_failures = recent | {image.id: _SourceFailure(since, warning)}
+        return now - since
 
     async def remove_image(self, request: cri.ImageRequest, _: CallContext) -> cri.Empty:
         """Removes all names of the image; containers that use it keep running."""

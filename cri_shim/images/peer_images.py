@@ -15,6 +15,7 @@ from typing import Any
 from msgspec import convert
 
 from apimachinery import Obj
+from apimachinery.errors import StatusError
 from component_base.rpc import RpcError
 from component_base.size_limits import read_limited
 from cri_shim.images.image_build import sha256_digest
@@ -22,6 +23,7 @@ from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, BlobDescriptor
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import ImageReference
 from cri_shim.images.registry_types import Manifest, RegistryError
+from cri_shim.images.shared_images import UncheckedSource
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
@@ -30,8 +32,8 @@ from kubeclient.views import NodeWithKubelet
 logger = logging.getLogger(__name__)
 SOURCE_NODE_LABELS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/image-source")
 MAX_SOURCES = "10"
-#: Seconds for the apiserver, then for all nodes together: unreachable nodes are skipped.
-TIMEOUT_SECONDS = 3.0
+#: Seconds for the apiserver, then for all nodes together.
+TIMEOUT_SECONDS = 6.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,55 +58,70 @@ class PeerImage:
     async def blob(self, blob: BlobDescriptor, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
         digest = blob.digest
         try:
-            yield self.kubelet.stream(self.path, {"digest": digest, "offset": str(offset)}, 10 * TIMEOUT_SECONDS)
+            yield self.kubelet.stream(self.path, {"digest": digest, "offset": str(offset)}, 5 * TIMEOUT_SECONDS)
         except failures() as error:
             raise RegistryError(f"{self.kubelet.config.server} failed to serve {digest}: {error}") from error
 
 
 async def copy_newer_image_from_peers(
     flags: Mapping[str, Any], puller: ImagePuller, image: ImageReference, newer_than: float
-) -> bool:
+) -> list[UncheckedSource]:
     """Copies the newest version of `image` from another node, if it was loaded there after the time `newer_than`.
 
-    Returns whether an image was copied.
+    Returns the sources that may still have a newer one.
     """
+    try:
+        config, servers = await _find_sources(flags)
+    except failures(KubeConfigError) as error:
+        return [UncheckedSource(f"the apiserver: {_reason(error)}", is_down=not isinstance(error, TimeoutError))]
+    unchecked = [UncheckedSource(f"node {node}: unreachable", is_down=True) for node in servers if not servers[node]]
+    clients = {node: RestClient(replace(config, server=server)) for node, server in servers.items() if server}
     path = f"/images/{image}"
-    clients = list[RestClient]()
+    found: dict[str, PeerImage] = {}
 
-    async def query_peer(kubelet: RestClient) -> PeerImage | None:
+    async def query(node: str) -> None:
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
-                return PeerImage(kubelet, path, await kubelet.get(path, max_bytes=MAX_DOCUMENT_BYTES))
+                descriptor = await clients[node].get(path, max_bytes=MAX_DOCUMENT_BYTES)
         except failures() as error:
-            logger.debug("%s has no %s: %s", kubelet.config.server, image, error)
-            return None
+            if not _has_no_image(error):
+                unchecked.append(UncheckedSource(f"node {node}: {_reason(error)}"))
+            return
+        if descriptor["architecture"] == puller.architecture and descriptor["loaded"] > newer_than:
+            found[node] = PeerImage(clients[node], path, descriptor)
 
     try:
-        config = await asyncio.to_thread(KubeConfig.load, flags["kubeconfig"])
-        ca_bundle = await asyncio.to_thread(Path(flags["kubelet-certificate-authority"]).read_bytes)
-        query = {"fieldSelector": f"metadata.name!={flags['hostname-override']}", "limit": MAX_SOURCES}
-        async with asyncio.timeout(TIMEOUT_SECONDS), RestClient(config) as api:
-            node_lists = [
-                await api.get("/api/v1/nodes", {"labelSelector": label, **query}) for label in SOURCE_NODE_LABELS
-            ]
-        peer_config = replace(config, ca=ca_bundle, others=None, tls_server_name=None)
-        servers = {
-            convert(node, NodeWithKubelet).kubelet_url for node_list in node_lists for node in node_list["items"]
-        }
-        clients += [RestClient(replace(peer_config, server=server)) for server in servers if server]
-        candidates = [
-            candidate for candidate in await asyncio.gather(*map(query_peer, clients)) if candidate is not None
-        ]
-        compatible = [peer for peer in candidates if peer.descriptor["architecture"] == puller.architecture]
-        newest = max(compatible, key=lambda peer: peer.descriptor["loaded"], default=None)
-        if newest is None or newest.descriptor["loaded"] <= newer_than:
-            return False
-        await puller.copy(newest, image, newest.descriptor["loaded"])
-        logger.info("copied image %s from %s", image, newest.kubelet.config.server)
-        return True
-    except failures(KubeConfigError, RegistryError, RpcError) as error:
-        logger.warning("cannot pull image %s from other nodes: %s", image, str(error) or "timed out")
-        return False
+        await asyncio.gather(*map(query, clients))
+        if newest := max(found, key=lambda node: found[node].descriptor["loaded"], default=None):
+            try:
+                await puller.copy(found[newest], image, found[newest].descriptor["loaded"])
+                logger.info("copied image %s from %s", image, newest)
+            except failures(RegistryError, RpcError) as error:
+                unchecked.append(UncheckedSource(f"node {newest}: {_reason(error)}"))
+        return unchecked
     finally:
-        for client in clients:
+        for client in clients.values():
             await client.close()
+
+
+async def _find_sources(flags: Mapping[str, Any]) -> tuple[KubeConfig, dict[str, str]]:
+    """Returns the configuration for kubelets, and their URLs by node name; "" for a node that is down."""
+    config = await asyncio.to_thread(KubeConfig.load, flags["kubeconfig"])
+    ca_bundle = await asyncio.to_thread(Path(flags["kubelet-certificate-authority"]).read_bytes)
+    query = {"fieldSelector": f"metadata.name!={flags['hostname-override']}", "limit": MAX_SOURCES}
+    async with asyncio.timeout(TIMEOUT_SECONDS), RestClient(config) as api:
+        node_lists = [await api.get("/api/v1/nodes", {"labelSelector": label, **query}) for label in SOURCE_NODE_LABELS]
+    nodes = [convert(node, NodeWithKubelet) for node_list in node_lists for node in node_list["items"]]
+    servers = {node.metadata.name: node.kubelet_url for node in nodes}
+    return replace(config, ca=ca_bundle, others=None, tls_server_name=None), servers
+
+
+def _has_no_image(error: Exception) -> bool:
+    if not isinstance(error, StatusError):
+        return False
+    # Earlier kubelets respond with 500, and have the gRPC code only in the text.
+    return error.code == 404 or any(f"code = {code} " in error.message for code in ("NotFound", "Unimplemented"))
+
+
+def _reason(error: Exception) -> str:
+    return str(error)[:200] or "timed out"

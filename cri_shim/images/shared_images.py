@@ -6,7 +6,7 @@ decides who may have them.
 
 import json
 from collections.abc import AsyncIterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from component_base.rpc import CallContext, Code, RpcError
 from cri_shim.images.content_store import ContentStore
@@ -14,6 +14,15 @@ from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import ImageReference, parse_reference
 from skiff_pb.images import shared_pb2 as shared
+
+
+class UncheckedSource(NamedTuple):
+    """A node from which an image could not be requested or copied, or the apiserver that lists these nodes."""
+
+    #: Its name and the error.
+    description: str
+    #: Whether it is known to be down, so that waiting for it would only prolong an outage.
+    is_down: bool = False
 
 
 class SharedImages:
@@ -27,10 +36,10 @@ class SharedImages:
         self._puller = puller
         self._flags = flags
 
-    async def copy_newer(self, image: ImageReference, newer_than: float) -> bool:
-        """Copies an image from another node that loaded it after `newer_than`. Returns whether it did."""
+    async def copy_newer(self, image: ImageReference, newer_than: float) -> list[UncheckedSource]:
+        """Copies an image from another node that loaded it after `newer_than`. Returns the sources that failed."""
         if not self._flags["kubeconfig"]:
-            return False
+            return []
         from cri_shim.images import peer_images  # it takes 9 MB, and few nodes need it
 
         return await peer_images.copy_newer_image_from_peers(self._flags, self._puller, image, newer_than)

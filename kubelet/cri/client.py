@@ -182,6 +182,11 @@ class CriClient:
         request = cri.ImageRequest(image=cri.ImageSpec(image=image), verbose=True)
         return str((await self._call("ImageStatus", request)).info.get("pullProgress", "")).strip('"')
 
+    async def pull_warning(self, image: str) -> str:
+        """Returns why a pulled image may not be the newest, or "". This is an extension, like `pull_progress`."""
+        request = cri.ImageRequest(image=cri.ImageSpec(image=image), verbose=True)
+        return str((await self._call("ImageStatus", request)).info.get("pullWarning", "")).strip('"')
+
     async def list_images(self) -> list[cri.Image]:
         return list((await self._call("ListImages", cri.ListImagesRequest())).images)
 

@@ -163,6 +163,9 @@ class ImagePuller:
             f"({total_duration} including waiting). Image size: {image_status.size} bytes."
         )
         self._events.event(reference, NORMAL, "Pulled", event_message)
+        with contextlib.suppress(CriError):
+            if warning := await self._runtime.pull_warning(image):
+                self._events.event(reference, WARNING, "ImageMayBeOutdated", f'Image "{container.image}": {warning}')
         return image_status
 
     async def _report_progress(self, pod: Pod, container: Container, image: str) -> None:

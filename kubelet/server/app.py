@@ -13,6 +13,7 @@ from apimachinery.schema import yaml_body
 from component_base import metrics, sli_metrics
 from component_base.durations import format_duration
 from component_base.metrics_text import MetricFamily, format_labels
+from component_base.rpc import Code
 from kubelet.agent import KubeletAgent
 from kubelet.containers.cgroup_stats import read_network_stats
 from kubelet.cri.client import CriError
@@ -119,7 +120,12 @@ def _pod_routes(app: FastAPI, agent: KubeletAgent) -> None:
     async def read_image(image: str, digest: str = "", offset: int = 0) -> Response:
         """Serves a locally loaded image, which no registry has, to other nodes."""
         chunks = agent.runtime.read_image(image, digest, offset)
-        first = await anext(chunks, None)  # An error must come before the response begins.
+        try:
+            first = await anext(chunks, None)  # An error must come before the response begins.
+        except CriError as error:
+            if error.code in (Code.NOT_FOUND, Code.UNIMPLEMENTED):  # other runtimes share no images
+                raise KubeletHttpError(404, error.message) from error
+            raise
 
         async def body() -> AsyncIterator[bytes]:
             yield first.data if first is not None else b""

@@ -6,7 +6,9 @@ The tests run in this order: the worker joins once for the module, and the last 
 from __future__ import annotations
 
 import json
+import os
 import platform
+import signal
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -26,6 +28,7 @@ from tests.e2e.worker import Worker, second_host
 from tests.networks.checks import Checks
 from tests.networks.topology import Topology
 from tests.support.hosts.host import Host
+from tests.support.hosts.processes import send_signal
 from tests.support.manual_clock import ManualClock
 
 IMAGE = "skiff.local/toolbox"
@@ -343,6 +346,41 @@ def test_an_image_that_no_registry_has_comes_from_the_node_that_has_it(
     newest("label", "node", worker.name, "node-role.kubernetes.io/image-source=")
     begin("third", "workers:1", "e2e")
     says("third", "third")
+
+
+@pytest.mark.long
+def test_a_worker_does_not_silently_run_an_old_build(
+    newest: Kubectl, worker: Worker, namespace: str, tmp_path: Path
+) -> None:
+    def load(text: str) -> None:
+        config = {"Cmd": ["/bin/echo", text]}
+        image = build_image("skiff.local/app:latest", [toolbox_entries()], config, GO_ARCHITECTURES[platform.machine()])
+        (tmp_path / "image.tar").write_bytes(oci_archive(image))
+        newest.cluster.skiff("image", "load", str(tmp_path / "image.tar"))
+
+    def run(name: str, image: str = "skiff.local/app") -> None:
+        place = json.dumps({"spec": {"nodeName": worker.name}})
+        newest("run", name, "-n", namespace, f"--image={image}", "--restart=Never", f"--overrides={place}")
+
+    def warnings(name: str) -> str:
+        selector = f"--field-selector=involvedObject.name={name},type=Warning"
+        return newest("get", "events", "-n", namespace, selector).stdout
+
+    load("old")
+    run("first")
+    newest("wait", "-n", namespace, "pod/first", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s")
+    run("absent", "skiff.local/absent")
+    assert "not found" in eventually(lambda: warnings("absent"), "a failed pull")
+    load("new")
+    kubelet = newest.cluster.pids()["kubelet"]
+    os.kill(kubelet, signal.SIGSTOP)
+    try:
+        run("second")
+        eventually(lambda: "newest build from node e2e: timed out" in warnings("second"), "a failed pull")
+        eventually(lambda: "ImageMayBeOutdated" in warnings("second"), "a start with a warning", 90)
+    finally:
+        send_signal(kubelet, signal.SIGCONT)
+    eventually(lambda: node_is_ready(newest, "e2e"), "Ready")
 
 
 @pytest.mark.skipif(WITH_IPV6, reason="the NAT has only IPv4")

@@ -222,6 +222,9 @@ class FakeRuntime(CriClient):
     async def pull_progress(self, image: str) -> str:
         return "1.0 of 2.0 MB downloaded"
 
+    async def pull_warning(self, image: str) -> str:
+        return ""
+
     async def pull(self, image: str, auth: cri.AuthConfig | None, sandbox: cri.PodSandboxConfig | None) -> str:
         self._note("pull", image)
         self.images.add(image)

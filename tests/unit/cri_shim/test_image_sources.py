@@ -1,0 +1,71 @@
+"""A node that cannot be queried for an image is not taken for one that has nothing newer."""
+
+from dataclasses import dataclass
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from apimachinery import errors
+from component_base.rpc import Code, RpcError
+from cri_shim.image_service import SOURCE_GRACE_NS, ImageService
+from cri_shim.images.image_catalog import ImageInfo
+from cri_shim.images.peer_images import _has_no_image
+from cri_shim.images.shared_images import UncheckedSource
+from kubelet.cri.client import CriError
+from skiff_pb.cri import runtime_pb2 as cri
+
+NAME = "skiff.local/app:latest"
+SLOW = UncheckedSource("node slow: timed out")
+DOWN = UncheckedSource("node lost: unreachable", is_down=True)
+
+
+@dataclass
+class Worker:
+    unchecked: list[UncheckedSource]
+    has_copy: bool = True
+    now: int = 1
+
+    def __post_init__(self) -> None:
+        shim = SimpleNamespace(now_ns=lambda: self.now)
+        backend = SimpleNamespace(shim=shim, images=self, shared_images=self, pull_progress=None, load_command="")
+        self.service = ImageService(cast(Any, backend))
+
+    async def find(self, _: str) -> ImageInfo | None:
+        return ImageInfo("sha256:old", {}, "", 1, [NAME], loaded_at={NAME: 1}) if self.has_copy else None
+
+    async def copy_newer(self, *_: object) -> list[UncheckedSource]:
+        return self.unchecked
+
+    async def pull(self) -> str:
+        """Returns the warning."""
+        image = cri.ImageSpec(image=NAME)
+        await self.service.pull_image(cri.PullImageRequest(image=image), cast(Any, None))
+        status = await self.service.image_status(cri.ImageRequest(image=image, verbose=True), cast(Any, None))
+        return status.info.get("pullWarning", "")
+
+
+async def test_a_slow_node_fails_the_pull_for_a_while_each_time() -> None:
+    worker = Worker([])
+    for _ in range(2):
+        worker.unchecked = [DOWN, SLOW]
+        with pytest.raises(RpcError, match="node slow"):
+            await worker.pull()
+        worker.now += SOURCE_GRACE_NS
+        assert "node slow" in await worker.pull()
+        worker.unchecked = []
+        assert await worker.pull() == ""
+
+
+async def test_a_lost_node_delays_no_pod() -> None:
+    assert "node lost" in await Worker([DOWN]).pull()
+
+
+async def test_without_a_copy_the_error_names_the_node() -> None:
+    with pytest.raises(RpcError, match="node lost"):
+        await Worker([DOWN], has_copy=False).pull()
+
+
+@pytest.mark.parametrize(("code", "is_absent"), [(Code.NOT_FOUND, True), (Code.UNAVAILABLE, False)])
+def test_the_responses_of_earlier_kubelets(code: Code, is_absent: bool) -> None:
+    assert _has_no_image(errors.from_body(500, str(CriError(code, "text")))) == is_absent

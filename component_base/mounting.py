@@ -70,17 +70,6 @@ def restrict_tree(target: str, *, read_only: bool) -> None:
         raise OSError(errno.ENOTSUP, "the kernel did not apply the mount option nosymfollow, which needs Linux 5.10")
 
 
-def bind_read_only(source: str, target: str) -> None:
-    """Creates a read-only bind mount of a directory and its submounts. Both are real paths. Raises OSError."""
-    submounts = mount_table.mount_points_under(source, mount_table.read())
-    mount(source, target, "", MS_BIND | MS_REC)
-    if _set_attributes(target, MS_RDONLY):
-        return
-    for point in (target, *(target + point.removeprefix(source) for point in submounts)):  # before Linux 5.12
-        locked = os.statvfs(point).f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC)  # a user namespace cannot drop these
-        mount("", point, "", MS_REMOUNT | MS_BIND | MS_RDONLY | locked)
-
-
 def _set_attributes(target: str, attributes: int) -> bool:
     """Calls mount_setattr(2) recursively. Returns False if that fails, as it does for nosymfollow before Linux 5.14."""
     packed = struct.pack("4Q", attributes, 0, 0, 0)

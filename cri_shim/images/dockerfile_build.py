@@ -1,33 +1,36 @@
-"""Builds images from Dockerfiles with buildah, which does all that Docker does (docs/decisions/0026).
+"""Builds images from Dockerfiles with buildah (docs/decisions/0026).
 
 It keeps the layers of earlier builds in a directory of its own. Base images that this node has are taken from
-containerd, others from registries.
+containerd, others from registries. The package `dockerfile` makes up for its differences from Docker.
 """
 
 import asyncio
 import contextlib
+import hashlib
 import json
 import os
-import re
 import resource
 import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from apimachinery import Obj
-from component_base import subprocesses
-from component_base.durability import synced_cache
+from component_base import mounting, subprocesses
+from component_base.durability import synced_cache, write_file, write_private
 from component_base.file_locks import file_lock
 from component_base.safe_paths import disk_usage, remove_tree
-from cri_shim.images.build_contexts import ContextViews, discards_writes
-from cri_shim.images.image_build import blob_path
+from cri_shim.images.dockerfile.base_images import BaseImages, NodeImage
+from cri_shim.images.dockerfile.inputs import BuildInputs
+from cri_shim.images.dockerfile.options import BuildOptions
+from cri_shim.images.dockerfile.rewrite import Rewriter
+from cri_shim.images.dockerfile.versions import HOW_TO_UPGRADE, parse_version
+from cri_shim.images.image_build import blob_path, encode_json, sha256_digest
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import ImageStore
 from cri_shim.images.registry_hosts import DOCKER_HUB, RegistryEndpoint, RegistryHosts
@@ -37,20 +40,19 @@ MAX_DISK_USAGE = 0.8
 #: The build cache is also discarded when it exceeds either of these: bytes, and a fraction of its filesystem.
 MAX_CACHE_BYTES = 10 * 2**30
 MAX_CACHE_FRACTION = 0.1
-_IMAGE = re.compile(r"^\s*FROM\s+(?:--\S+\s+)*(\S+)|(?:--|,)from=([^\s,]+)", re.IGNORECASE | re.MULTILINE)
-_ARGUMENT = re.compile(r"""^\s*ARG\s+(\w+)=["']?([^\s"']*)""", re.IGNORECASE | re.MULTILINE)
-_HERE_DOCUMENT = re.compile(r"^\s*(?:RUN|COPY|ADD)\b.*<<", re.IGNORECASE | re.MULTILINE)
-_VARIABLE = re.compile(r"\$(?:\{(\w+)(?::-([^}]*))?\}|(\w+))")
+#: Where buildah looks for netavark by default.
+_HELPER_DIRECTORIES = ("/usr/local/libexec/podman", "/usr/local/lib/podman", "/usr/libexec/podman", "/usr/lib/podman")
 
 
 class ImageBuildError(Exception):
     """An image build failed. The message says what to do; buildah's output has already been printed."""
 
 
-class _BaseImage(NamedTuple):
-    #: Empty if the ID does not show that buildah has the image, because the Dockerfile names a manifest's digest.
-    id: str
-    descriptor: Obj
+def find_buildah() -> str:
+    """Returns the path of the buildah in skiff's package, or else of the host's. Raises ImageBuildError."""
+    if path := shutil.which("buildah", path=f"{sys.prefix}/bin") or shutil.which("buildah"):
+        return path
+    raise ImageBuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,49 +69,42 @@ class BuildahImageBuilder:
     mirrors: Mapping[str, str]
 
     async def build(
-        self,
-        images: ImageStore,
-        name: str,
-        dockerfile: Path,
-        context: str,
-        build_args: Sequence[str],
-        options: Sequence[str],
+        self, images: ImageStore, tags: Sequence[str], dockerfile: Path, context: str, flags: Sequence[str]
     ) -> list[str]:
-        """Builds an image, loads it into containerd, and returns its names. Raises ImageBuildError.
+        """Builds an image, loads it into containerd, and returns its names.
 
-        `build_args` holds the `--build-arg` values; `options` are additional flags.
+        Raises ImageBuildError, OSError, and ValueError for an invalid tag or flag.
         """
-        text = await asyncio.to_thread(dockerfile.read_text)
-        name = str(parse_reference(name))
-        bases = {}
+        names = list(dict.fromkeys(str(parse_reference(tag)) for tag in tags))
+        options = BuildOptions.parse(flags)
+        loop = asyncio.get_running_loop()
         # Not the layers of all images: one that a tenant has pulled may give a wrong blob for a diff ID.
-        known_layers = await images.layers(name)
-        for base in referenced_images(text, dict(arg.partition("=")[::2] for arg in build_args)):
-            with contextlib.suppress(ValueError):  # the name has a variable that only buildah knows
-                if (image := await images.find(base)) and (descriptor := await images.descriptor(image.id)):
-                    reference = parse_reference(base)
-                    # buildah finds an image by its digest if it has some tag of the repository.
-                    tag = f"{reference.name}:{reference.digest[7:19] or reference.tag}"
-                    bases[tag] = _BaseImage("" if reference.digest else image.id, descriptor)
-                    known_layers |= await images.layers(image.id)
-        flags = [*(f"--build-arg={arg}" for arg in build_args), *options]
+        known_layers = await images.layers(names[0])
+
+        async def find(name: str) -> NodeImage | None:
+            if (image := await images.find(name)) and (descriptor := await images.descriptor(image.id)):
+                known_layers.update(await images.layers(image.id))
+                return NodeImage(image.id, descriptor, dict(image.config))
+            return None
+
+        def find_from_thread(name: str) -> NodeImage | None:
+            return asyncio.run_coroutine_threadsafe(find(name), loop).result()
+
         with self._open_cache(), tempfile.TemporaryDirectory(prefix="image-", dir=self._cache_mounts_dir) as work_dir:
-            try:
-                built = await asyncio.to_thread(
-                    self._run_build, name, bases, dockerfile, flags, context, Path(work_dir)
-                )
-            except ImageBuildError as error:
-                hint = ". Here-documents (`<<`) need buildah 1.35 or newer" if _HERE_DOCUMENT.search(text) else ""
-                raise ImageBuildError(f"{error}{hint}") from None
+            image_id, config = await asyncio.to_thread(
+                self._run_build, dockerfile, context, options, find_from_thread, images.architecture, Path(work_dir)
+            )
 
             async def export(omitted: Sequence[str]) -> Path:
-                return await asyncio.to_thread(self._export, built["FromImageID"], Path(work_dir), omitted)
+                return await asyncio.to_thread(self._export, image_id, Path(work_dir), omitted)
 
-            if "--no-cache" in options:
-                await images.load_and_repair(name, built["Config"].encode(), {}, export)
+            if options.no_cache:
+                await images.load_and_repair(names, config, {}, export)
             else:
-                await images.load_new_layers(name, built["Config"].encode(), known_layers, export)
-        return [name]
+                await images.load_new_layers(names, config, known_layers, export)
+        if options.id_file:
+            await asyncio.to_thread(Path(options.id_file).write_text, sha256_digest(config))
+        return names
 
     @property
     def _cache_mounts_dir(self) -> Path:
@@ -119,8 +114,7 @@ class BuildahImageBuilder:
     @contextlib.contextmanager
     def _open_cache(self) -> Iterator[None]:
         """Protects the build cache from pruning during a `with` block, and keeps it within its limits."""
-        if shutil.which("buildah") is None:
-            raise ImageBuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
+        find_buildah()
         self._cache_mounts_dir.mkdir(parents=True, exist_ok=True)
         self.directory.chmod(0o700)  # a Dockerfile chooses the modes of files in it
         self._enforce_cache_limit()
@@ -163,49 +157,51 @@ class BuildahImageBuilder:
 
     def _run_build(
         self,
-        name: str,
-        bases: Mapping[str, _BaseImage],
         dockerfile: Path,
-        flags: Sequence[str],
         context: str,
+        options: BuildOptions,
+        find_on_node: Callable[[str], NodeImage | None],
+        architecture: str,
         work_dir: Path,
-    ) -> Obj:
-        """Builds the image in the cache, and returns the output of `buildah inspect` for it."""
-        # An OCI layout whose blobs are containerd's own files.
-        (layout := work_dir / "layout").mkdir()
-        (layout / "blobs").symlink_to(self.containerd / "io.containerd.content.v1.content" / "blobs")
-        (layout / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
-        listing = json.loads(self._buildah("images", "--json", "--no-trunc") or "[]") if bases else []
-        cached = {image["id"].removeprefix("sha256:"): image["names"] or () for image in listing or ()}
-        for base, (image_id, descriptor) in bases.items():
-            if base in cached.get(image_id.removeprefix("sha256:"), ()):
-                continue
-            (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [descriptor]}))
-            # buildah derives an image name from the path, so the path must be valid as a name.
-            self._buildah("tag", self._buildah("pull", "--quiet", "oci:layout", cwd=work_dir), base)
-        hosts = RegistryHosts(self.mirrors)
-        (work_dir / "registries.conf").write_text(registries_conf(hosts))
-        # On the host's network: a bridge with rules of its own would stay on the node.
-        base_flags = ["--layers", "--force-rm", "--format=docker", "--network=host"]
-        # As root, buildah 1.39 asks for higher limits than its own, which fails without CAP_SYS_RESOURCE.
-        # Version 1.28 may lower its own to these values.
-        for limit, kind, most in (("nofile", resource.RLIMIT_NOFILE, 1 << 20), ("nproc", resource.RLIMIT_NPROC, 32768)):
-            hard = resource.getrlimit(kind)[1]
-            value = most if hard == resource.RLIM_INFINITY else min(hard, most)
-            base_flags.append(f"--ulimit={limit}={value}:{value}")
-        if not any(flag.startswith("--pull") for flag in flags):
-            base_flags.append("--pull=missing")  # older versions would query the registry about a local base
-        base_flags += [f"--registries-conf={work_dir}/registries.conf", f"--tag={name}"]
-        # The kernel stacks only two overlays, and newer versions may need both.
-        views = ContextViews(work_dir / "contexts", writable=not discards_writes(self._buildah("--version")))
+    ) -> tuple[str, bytes]:
+        """Builds the image in the cache. Returns buildah's ID for it, and its final configuration."""
+        (work_dir / "registries.conf").write_text(registries_conf(RegistryHosts(self.mirrors)))
+        registry_flags = [f"--registries-conf={work_dir}/registries.conf", *_policy_flags(work_dir)]
+        registry_flags += options.registry_flags
+        bases = BaseImages(self._buildah, find_on_node, self.containerd, work_dir, options.pull, registry_flags)
+        inputs = BuildInputs(dockerfile, context, options, bases, self.directory)
+        version = parse_version(self._buildah("--version"))
+        rewriter = Rewriter(inputs, version, options.build_args, options.platform_args(architecture))
+        generation = self._generation(dockerfile, context, options)
         try:
-            views.run(partial(self._buildah, "build", *base_flags), dockerfile, flags, context)
-        except ImageBuildError as error:
-            if not views.without_overlay:
-                raise
-            hint = f"{views.without_overlay[0]} allows no overlay, so `rw` mounts of it are read-only; COPY works"
-            raise ImageBuildError(f"{error}. {hint}") from None
-        return dict(json.loads(self._buildah("inspect", "--type=image", name)))
+            rewritten = rewriter.rewrite(dockerfile.read_text(), options.target, generation)
+        except ValueError as error:
+            raise ImageBuildError(f"{dockerfile}: {error}") from None
+        for warning in rewritten.warnings:
+            print(f"warning: {dockerfile}: {warning}", file=sys.stderr)
+        if rewritten.warnings:
+            print(f"Newer versions do as Docker does. {HOW_TO_UPGRADE}.", file=sys.stderr)
+        (work_dir / "Dockerfile").write_text(rewritten.text)
+        escaped = str(work_dir / "Dockerfile").replace('"', '""')  # buildah reads this flag as CSV
+        flags = [f'--file="{escaped}"', f"--iidfile={work_dir}/id", *registry_flags, *_build_flags(options)]
+        _in_mount_namespace(partial(self._buildah, "build", *flags, *inputs.arguments()))
+        image_id = (work_dir / "id").read_text().strip().removeprefix("sha256:")
+        config = json.loads(json.loads(self._buildah("inspect", "--type=image", image_id))["Config"])
+        return image_id, encode_json(rewritten.finish(config, options.labels))
+
+    def _generation(self, dockerfile: Path, context: str, options: BuildOptions) -> str:
+        """Returns a cache key for a project that changes with each `--no-cache`.
+
+        Without it, the next build would return to the layers from before, such as those with outdated packages.
+        """
+        project = Path(context).resolve()
+        if dockerfile.resolve().is_relative_to(project):  # one elsewhere may be a temporary file
+            project = dockerfile.resolve()
+        digest = hashlib.sha256(bytes(project)).hexdigest()
+        path = self._cache_mounts_dir / f"generation-{digest}"
+        if options.no_cache:
+            write_private(path, os.urandom(16).hex().encode())
+        return path.read_text() if path.exists() else ""
 
     def _export(self, image_id: str, work_dir: Path, omitted: Sequence[str]) -> Path:
         """Writes an image as an OCI layout without the layers whose diff IDs are `omitted`, and returns its path."""
@@ -213,28 +209,66 @@ class BuildahImageBuilder:
         (layout / "blobs/sha256").mkdir(parents=True)
         for diff_id in omitted:
             (layout / blob_path(diff_id)).touch()  # buildah skips a blob whose file exists
-        self._buildah("push", "--quiet", "--disable-compression", image_id, "oci:export", cwd=work_dir)
+        self._buildah(
+            "push", "--quiet", "--disable-compression", *_policy_flags(work_dir), image_id, "oci:export", cwd=work_dir
+        )
         return layout
+
+    def _containers_conf(self) -> Path:
+        """Writes a containers.conf(5) with which newer versions of buildah start on a host without netavark.
+
+        They look for it even though the host network needs none, and reject a cache in which 1.28 has chosen CNI.
+        """
+        helpers = self.directory / "helpers"
+        write_file(helpers / "netavark", b"#!/bin/sh\necho 'this network needs netavark' >&2\nexit 1\n", 0o700)
+        directories = json.dumps([*_HELPER_DIRECTORIES, str(helpers)], ensure_ascii=False)
+        text = f'[network]\nnetwork_backend = "netavark"\n[engine]\nhelper_binaries_dir = {directories}\n'
+        write_private(helpers / "containers.conf", text.encode())
+        return helpers / "containers.conf"
 
     def _buildah(self, command: str, *arguments: str, cwd: Path | None = subprocesses.CURRENT_DIRECTORY) -> str:
         """Runs buildah and returns its stdout. Build output and errors go to the terminal. Raises ImageBuildError."""
-        argv = ("buildah", f"--root={self.directory}", f"--runroot={self.run}", command, *arguments)
+        argv = (find_buildah(), f"--root={self.directory}", f"--runroot={self.run}", command, *arguments)
         stdout = sys.stderr if command == "build" else subprocess.PIPE
         # buildah prefers crun if that is installed, even where only runc, which runs the pods, works.
-        environment = {"BUILDAH_RUNTIME": "runc", **os.environ, "TMPDIR": str(self._cache_mounts_dir)}
+        defaults = {"BUILDAH_RUNTIME": "runc"}
+        with contextlib.suppress(OSError):  # pruning must work on a full disk
+            defaults["CONTAINERS_CONF_OVERRIDE"] = str(self._containers_conf())
+        environment = {**defaults, **os.environ, "TMPDIR": str(self._cache_mounts_dir)}
         result = subprocesses.run(argv, stdout=stdout, text=True, env=environment, cwd=cwd, check=False)
         if result.returncode:
             raise ImageBuildError(f"`buildah {command}` failed, see above")
         return (result.stdout or "").strip()
 
 
-def referenced_images(dockerfile: str, build_args: Mapping[str, str]) -> set[str]:
-    """Returns the images in a Dockerfile's FROM and --from, including references to its own stages."""
-    values = {**dict(_ARGUMENT.findall(dockerfile)), **build_args}
-    return {
-        _VARIABLE.sub(lambda match: values.get(match[1] or match[3]) or match[2] or "", from_image or copy_source)
-        for from_image, copy_source in _IMAGE.findall(dockerfile)
-    }
+def _policy_flags(work_dir: Path) -> list[str]:
+    """Accepts unsigned images, as Docker does, unless the host has a containers-policy.json(5). buildah needs one."""
+    if any(os.path.exists(os.path.expanduser(f"{parent}/containers/policy.json")) for parent in ("/etc", "~/.config")):
+        return []
+    (work_dir / "policy.json").write_text('{"default": [{"type": "insecureAcceptAnything"}]}')
+    return [f"--signature-policy={work_dir}/policy.json"]
+
+
+def _build_flags(options: BuildOptions) -> list[str]:
+    # On the host's network: a bridge with rules of its own would stay on the node.
+    flags = ["--layers", "--force-rm", "--format=docker", "--network=host", "--identity-label=false", "--pull-never"]
+    # As root, buildah 1.39 asks for higher limits than its own, which fails without CAP_SYS_RESOURCE.
+    # Version 1.28 may lower its own to these values.
+    for limit, kind, most in (("nofile", resource.RLIMIT_NOFILE, 1 << 20), ("nproc", resource.RLIMIT_NPROC, 32768)):
+        hard = resource.getrlimit(kind)[1]
+        value = most if hard == resource.RLIM_INFINITY else min(hard, most)
+        flags.append(f"--ulimit={limit}={value}:{value}")
+    flags += [f"--build-arg={name}={value}" for name, value in options.build_args.items()]
+    if options.platform:
+        flags.append(f"--platform={options.platform}")
+    return [*flags, *options.other_flags]
+
+
+def _in_mount_namespace(run: Callable[[], object]) -> None:
+    """Calls a function in a thread with a mount namespace of its own, so that no mount outlasts a killed build."""
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(mounting.unshare_mounts).result()
+        thread.submit(run).result()
 
 
 def registries_conf(hosts: RegistryHosts) -> str:

@@ -169,7 +169,7 @@ class ImageLoader:
 
     async def load_incrementally(
         self,
-        name: str,
+        names: Sequence[str],
         config: bytes,
         known: Mapping[str, Mapping[str, Any]],
         export: Callable[[Sequence[str]], Awaitable[Path]],
@@ -195,7 +195,7 @@ class ImageLoader:
                         layers[diff_id] = await self._store_file(files, blob_path(blob["digest"]), lease)
             await self._content.write_bytes(config, lease)
             manifest = encode_manifest(config, [layers[diff_id] for diff_id in diff_ids])
-            await self._set_names(manifest, [name, await self._content.unpack(manifest, lease)], lease)
+            await self._set_names(manifest, [*names, await self._content.unpack(manifest, lease)], lease)
 
     async def load_archive(self, path: str, name: str = "") -> list[str]:
         """Imports all images of an archive into containerd, or none on failure, and returns their names.

@@ -19,8 +19,9 @@ import click
 from component_base import subprocesses
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
-from cri_shim.images.build_contexts import discards_writes, may_write_to_context
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
+from cri_shim.images.dockerfile.syntax import may_write_to_context
+from cri_shim.images.dockerfile.versions import DISCARDS_WRITES_TO_MOUNTS, parse_version
 from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.images.image_load import ArchiveError
@@ -32,7 +33,7 @@ from kubeclient.rest import RestClient
 from kubelet.entry import docker_logins
 from skiff.commands import image_targets, outdated_workloads
 from skiff.commands.cluster import ENGINE, complete_cluster
-from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail, single_option
+from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail
 from skiff.commands.image_targets import Target
 from skiff.container_cluster.engine import TRANSFER_SECONDS, EngineError, find_engine
 from skiff.ctl.printing.columns import print_table
@@ -206,7 +207,9 @@ def _load_archive(target: Target, archive: Path, name: str) -> None:
     context_settings={"ignore_unknown_options": True},
 )
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED, metavar="[BUILDAH OPTIONS]... [CONTEXT]")
-@single_option("-t", "--tag", default="", help=f"Image name. Default without CONTEXT: {TOOLBOX_IMAGE}.")
+@click.option(
+    "-t", "--tag", "tags", multiple=True, help=f"Image name; can be repeated. Default without CONTEXT: {TOOLBOX_IMAGE}."
+)
 @click.option(
     "-f",
     "--file",
@@ -220,7 +223,7 @@ def _load_archive(target: Target, archive: Path, name: str) -> None:
 def build(
     target: Target,
     arguments: tuple[str, ...],
-    tag: str,
+    tags: tuple[str, ...],
     dockerfile: Path | None,
     build_args: tuple[str, ...],
     restart_hints: bool,
@@ -234,22 +237,21 @@ def build(
     For root's cluster without sudo, and for one from `skiff cluster create`, Docker or Podman builds the image instead.
     """
     if not arguments:
-        return _build_toolbox(target, tag or TOOLBOX_IMAGE)
-    *options, context = arguments
-    if not tag:
+        for tag in tags or [TOOLBOX_IMAGE]:
+            _build_toolbox(target, tag)
+        return
+    *options, context = *(f"--build-arg={arg}" for arg in build_args), *arguments
+    if not tags:
         fail("-t NAME is required, for example -t skiff.local/app:1")
     file = dockerfile or Path(context, "Dockerfile")
     if not file.exists():
         fail(f"there is no Dockerfile in {context}; pass one with -f, and put the context directory last")
     if not target.is_local:
         _check_engine_keeps_context(target, file)
-        return _build_with_engine(
-            target, tag, [f"--file={file}", *(f"--build-arg={arg}" for arg in build_args), *arguments]
-        )
+        _build_with_engine(target, tags, [f"--file={file}", *options, context])
+        return
     builder = _builder(target)
-    return _add_images(
-        target, lambda images: builder.build(images, tag, file, context, build_args, options), restart_hints
-    )
+    _add_images(target, lambda images: builder.build(images, tags, file, context, options), restart_hints)
 
 
 def _add_images(
@@ -285,20 +287,20 @@ def _check_engine_keeps_context(target: Target, dockerfile: Path) -> None:
         if engine.program == "podman":
             raise
         return  # Docker has no such field
-    if not discards_writes(version):
+    if parse_version(version) < DISCARDS_WRITES_TO_MOUNTS:
         fail(
             f"with this Podman, the `rw` mount in {dockerfile} could change your files; "
             "use COPY instead, or Docker, or Podman 5.4 or newer"
         )
 
 
-def _build_with_engine(target: Target, tag: str, arguments: Sequence[str]) -> None:
+def _build_with_engine(target: Target, tags: Sequence[str], arguments: Sequence[str]) -> None:
     engine = find_engine(target.program)
-    if subprocesses.run(
-        [engine.program, "build", f"--tag={tag}", *arguments], stdout=sys.stderr, cwd=subprocesses.CURRENT_DIRECTORY
-    ).returncode:
+    command = [engine.program, "build", *(f"--tag={tag}" for tag in tags), *arguments]
+    if subprocesses.run(command, stdout=sys.stderr, cwd=subprocesses.CURRENT_DIRECTORY).returncode:
         fail(f"`{engine.program} build` failed")
-    _load_from_engine(target, tag, "")
+    for tag in tags:
+        _load_from_engine(target, tag, "")
 
 
 @image.command("pull", short_help="Pull images from a registry.")

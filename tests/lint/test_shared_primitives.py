@@ -39,6 +39,7 @@ WRITES_IN_PLACE = {
     "skiff/node/host/fallback_address.py": KERNEL,
     "skiff/rootless/cgroups.py": KERNEL,
     "skiff/sized_volumes/loop_devices.py": KERNEL,
+    "cri_shim/images/dockerfile/base_images.py": TEMPORARY,
     "cri_shim/images/dockerfile_build.py": TEMPORARY,
     "serving/client_ca.py": TEMPORARY,
     "skiff/backup/images.py": TEMPORARY,

@@ -3,16 +3,16 @@
 import asyncio
 import shutil
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from component_base import mount_table, mounting
-from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
+from cri_shim.images.dockerfile_build import BuildahImageBuilder
 from cri_shim.images.image_store import open_images
 from tests.integration.cri_shim.node import Node
-from tests.integration.cri_shim.test_images import unmount_below
+from tests.integration.cri_shim.test_images import Registry, small_image, unmount_below
+from tests.integration.cri_shim.test_images import registry as registry
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah"),
@@ -43,7 +43,7 @@ async def build(shim: Node, context: Path, *lines: str, options: tuple[str, ...]
     (dockerfile := directory / f'{name},"1".Dockerfile').write_text("\n".join(lines))
     builder = BuildahImageBuilder(directory / "builds", directory / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        await builder.build(images, name, dockerfile, str(context), [], options)
+        await builder.build(images, [name], dockerfile, str(context), options)
         image = await images.find(name)
     assert image is not None
     return image.id
@@ -70,8 +70,7 @@ async def test_a_filesystem_inside_the_context_is_visible_and_protected(shim: No
     mounting.mount("tmpfs", str(context / "code"), "tmpfs")
     (context / "code/mounted").write_text("original")
     await build(shim, context, "FROM scratch", "COPY code/mounted /")
-    with suppress(ImageBuildError):  # unless buildah has an overlay of its own
-        await build(shim, context, BASE, "RUN --mount=type=bind,source=code,target=/src,rw rm /src/mounted")
+    await build(shim, context, BASE, "RUN --mount=type=bind,source=code,target=/src,rw rm /src/mounted")
     assert files(context / "code") == {"mounted": "original"}
 
 
@@ -79,6 +78,16 @@ async def test_an_ignore_file_may_be_a_link_out_of_the_context(shim: Node, conte
     context.with_name("ignored").write_text("edited\n")
     (context / ".dockerignore").symlink_to("../ignored")
     await build(shim, context, BASE, "COPY . /src", "RUN test -e /src/code/main -a ! -e /src/edited")
+
+
+async def test_a_base_from_a_registry_is_refreshed_only_by_pull(shim: Node, context: Path, registry: Registry) -> None:
+    base = f"{registry.address}/team/base:1"
+    lines = f"FROM {base} AS pulled", BASE, "RUN --mount=from=pulled,target=/m cp /m/note /"
+    await registry.push(small_image("first"), "team/base", "1")
+    first = await build(shim, context, *lines, options=("--tls-verify=false",))
+    await registry.push(small_image("second"), "team/base", "1")
+    assert await build(shim, context, *lines) == first
+    await build(shim, context, *lines, "RUN grep second /note", options=("--tls-verify=false", "--pull"))
 
 
 @pytest.mark.long

@@ -368,9 +368,9 @@ async def test_an_image_is_built_on_another(
     (tmp_path / "Dockerfile").write_text(recipe.replace("PINNED", pinned))
     builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        build_args = ["BASE=toolbox", "TEXT=hi"]
+        build_args = ["--build-arg=BASE=toolbox", "--build-arg=TEXT=hi"]
         context, options = str(tmp_path), ["--label=a=b"]
-        created = await builder.build(images, "built:1", tmp_path / "Dockerfile", context, build_args, options)
+        created = await builder.build(images, ["built:1"], tmp_path / "Dockerfile", context, build_args + options)
     assert created == ["docker.io/library/built:1"]
     assert list((tmp_path / "builds" / "tmp").rglob("kept")), "caches of RUN are not in our folder"
     text = await run_once(shim, "built:1")
@@ -384,11 +384,11 @@ async def test_an_image_is_built_on_another(
 @pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
 @pytest.mark.not_on_docker("`docker build` does it")
 async def test_a_build_that_fails_leaves_nothing_mounted(shim: Node, tmp_path: Path) -> None:
-    (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nRUN touch /a\nRUN false <<END\nEND")
+    (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nRUN touch /a\nRUN false")
     builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        with pytest.raises(ImageBuildError, match="Here-documents"):
-            await builder.build(images, "built:1", tmp_path / "Dockerfile", str(tmp_path), [], [])
+        with pytest.raises(ImageBuildError, match="`buildah build` failed"):
+            await builder.build(images, ["built:1"], tmp_path / "Dockerfile", str(tmp_path), [])
     left = mount_table.mount_points_under(str(tmp_path), mount_table.read())
     unmount_below(tmp_path)
     assert left == []
@@ -405,7 +405,7 @@ async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
     buildah = ("buildah", f"--root={builder.directory}", f"--runroot={builder.run}")
     await asyncio.to_thread(subprocess.run, [*buildah, "from", "scratch"], check=True)
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        await builder.build(images, "built:1", tmp_path / "Dockerfile", str(tmp_path), [], [])
+        await builder.build(images, ["built:1"], tmp_path / "Dockerfile", str(tmp_path), [])
     command = [*buildah, "containers", "-q"]
     left = await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True)
     unmount_below(tmp_path)
@@ -423,10 +423,10 @@ async def test_the_build_cache_is_bounded_and_can_be_pruned(
     (context / "Dockerfile").write_text("FROM scratch\nCOPY data /")
     builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        await builder.build(images, "cached:1", context / "Dockerfile", str(context), [], [])
+        await builder.build(images, ["cached:1"], context / "Dockerfile", str(context), [])
         assert await asyncio.to_thread(builder.prune) > 2_000_000
         monkeypatch.setattr(dockerfile_build, "MAX_CACHE_BYTES", 1_000_000)
-        await builder.build(images, "cached:2", context / "Dockerfile", str(context), [], [])
+        await builder.build(images, ["cached:2"], context / "Dockerfile", str(context), [])
         assert await asyncio.to_thread(builder.prune) < 1_000_000
         assert await images.descriptor("cached:1") is not None
     unmount_below(tmp_path)
@@ -449,7 +449,7 @@ async def test_a_build_exports_only_new_layers(shim: Node, tmp_path: Path, monke
     builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         for options in ([], ["--no-cache"]):  # the second verifies all layers
-            await builder.build(images, "incremental:1", context / "Dockerfile", str(context), [], options)
+            await builder.build(images, ["incremental:1"], context / "Dockerfile", str(context), options)
         await images.remove("incremental:1")
     unmount_below(tmp_path)
     assert exported_bytes[0] < 50_000 < exported_bytes[1]

@@ -24,7 +24,7 @@ from cri_shim.containers.rootfs import copy_directory, layer_directories, read_r
 from cri_shim.containers.users import resolve_user
 from cri_shim.image_service import ImageService, to_cri_image
 from cri_shim.images.builtin_images import pause_binary
-from cri_shim.images.dockerfile_build import referenced_images, registries_conf
+from cri_shim.images.dockerfile_build import registries_conf
 from cri_shim.images.image_build import LayerFileEntry as File
 from cri_shim.images.image_build import build_image, layer_tar, oci_archive, sha256_digest
 from cri_shim.images.image_catalog import ImageInfo, choose_platform
@@ -467,20 +467,6 @@ def test_an_index_is_searched_for_the_machine() -> None:
     assert choose_platform({"manifests": entries}, "amd64")["digest"] == "c"
     with pytest.raises(ValueError, match="no variant"):
         choose_platform({"manifests": entries[:2]}, "amd64")
-
-
-def test_the_images_that_a_dockerfile_needs() -> None:
-    text = """
-        ARG GO="1.26"
-        ARG BASE=gcr.io/distroless/static
-        FROM --platform=$BUILDPLATFORM golang:${GO} AS builder
-        RUN --mount=type=bind,from=tools:2,target=/t make
-        from ${BASE}:${TAG:-latest}
-        COPY --chown=1:1 --from=builder /a /a
-        COPY --from=nginx /b /b
-    """
-    expected = {"golang:1.27", "tools:2", "gcr.io/distroless/static:latest", "builder", "nginx"}
-    assert referenced_images(text, {"GO": "1.27"}) == expected
 
 
 def test_builds_use_the_nodes_mirrors(tmp_path: Path) -> None:

@@ -1,0 +1,102 @@
+"""Brings the images that a Dockerfile names into buildah's storage, from the node or from registries."""
+
+import json
+import tempfile
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from apimachinery import Obj
+from cri_shim.images.dockerfile.rewrite import BaseImage
+from cri_shim.images.image_build import encode_json, sha256_digest
+from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
+
+#: The rewritten Dockerfile takes care of these settings, so buildah must not see them.
+_HIDDEN_SETTINGS = ("OnBuild", "Volumes")
+#: buildah drops these from an image with an OCI manifest.
+_DOCKER_SETTINGS = ("Healthcheck", "Shell")
+_DOCKER_TYPE = "application/vnd.docker"
+
+
+class NodeImage(NamedTuple):
+    id: str
+    #: The OCI descriptor of its manifest.
+    descriptor: Obj
+    config: Obj
+
+
+@dataclass
+class BaseImages:
+    """The images of one build."""
+
+    #: Runs buildah and returns its output.
+    buildah: Callable[..., str]
+    find_on_node: Callable[[str], NodeImage | None]
+    #: containerd's root directory.
+    containerd: Path
+    work_dir: Path
+    pull_policy: str
+    pull_flags: Sequence[str]
+    _found: dict[tuple[str, str], BaseImage] = field(default_factory=dict)
+    _stored: list[str] | None = None
+
+    def get(self, name: str, platform: str) -> BaseImage:
+        """Returns an image that buildah has. Raises ValueError, and the errors of `buildah`."""
+        if (name, platform) not in self._found:
+            image_id, config = self._fetch(name, platform)
+            settings = config.get("config") or {}
+            if any(settings.get(key) for key in (*_HIDDEN_SETTINGS, *_DOCKER_SETTINGS)):
+                visible = {key: value for key, value in settings.items() if key not in _HIDDEN_SETTINGS}
+                image_id = self._with_config(config | {"config": visible})
+            self._found[name, platform] = BaseImage(image_id.removeprefix("sha256:"), settings)
+        return self._found[name, platform]
+
+    def _fetch(self, name: str, platform: str) -> tuple[str, Obj]:
+        reference = parse_reference(name)
+        is_local = reference.domain == LOCAL_DOMAIN
+        image = self.find_on_node(name) if is_local or self.pull_policy != "always" else None
+        if image and platform.split("/")[1:2] in ([], [image.config.get("architecture")]):
+            return image.id if self._has(image.id) else self._import(image), image.config
+        if is_local:
+            raise ValueError(f"this node has no image {name}{platform and ' for '}{platform}; build or load it first")
+        flags = [*self.pull_flags, *([f"--platform={platform}"] if platform else [])]
+        image_id = self.buildah("pull", f"--policy={self.pull_policy}", *flags, name)
+        return image_id, json.loads(json.loads(self.buildah("inspect", "--type=image", image_id))["Config"])
+
+    def _has(self, image_id: str) -> bool:
+        if self._stored is None:
+            self._stored = self.buildah("images", "--quiet", "--no-trunc").replace("sha256:", "").split()
+        return image_id.removeprefix("sha256:") in self._stored
+
+    def _import(self, image: NodeImage) -> str:
+        """Imports an OCI layout whose blobs are containerd's own files."""
+        layout = self._new_directory(image.id)
+        (layout / "blobs").symlink_to(self.containerd / "io.containerd.content.v1.content" / "blobs")
+        (layout / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
+        (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [image.descriptor]}))
+        return self.buildah("pull", "--quiet", *self.pull_flags, f"oci:{layout.name}", cwd=layout.parent)
+
+    def _with_config(self, config: Obj) -> str:
+        """Creates an image in Docker's format from layers that buildah has, and returns its ID."""
+        data = encode_json(config)
+        image_id = sha256_digest(data)
+        if self._has(image_id):
+            return image_id
+        layer = {"mediaType": f"{_DOCKER_TYPE}.image.rootfs.diff.tar", "size": -1}
+        manifest = {
+            "schemaVersion": 2,
+            "mediaType": f"{_DOCKER_TYPE}.distribution.manifest.v2+json",
+            "config": {"mediaType": f"{_DOCKER_TYPE}.container.image.v1+json", "digest": image_id, "size": len(data)},
+            "layers": [layer | {"digest": diff_id} for diff_id in config["rootfs"].get("diff_ids") or ()],
+        }
+        directory = self._new_directory(image_id)
+        (directory / "manifest.json").write_text(json.dumps(manifest))
+        (directory / image_id.removeprefix("sha256:")).write_bytes(data)
+        return self.buildah("pull", "--quiet", *self.pull_flags, f"dir:{directory.name}", cwd=directory.parent)
+
+    def _new_directory(self, image_id: str) -> Path:
+        """Creates a directory to import from. buildah names the image after it, so each image needs another name."""
+        directory = Path(tempfile.mkdtemp(dir=self.work_dir), image_id.replace(":", "-"))
+        directory.mkdir()
+        return directory

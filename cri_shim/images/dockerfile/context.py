@@ -1,0 +1,120 @@
+"""Copies the files of a build context that a Dockerfile uses and does not ignore, as Docker sends them to BuildKit.
+
+buildah gets only the copy. So it cannot change the user's files, and an edit during the build cannot put other content
+under a cache key.
+"""
+
+import hashlib
+import os
+import posixpath
+import shutil
+import stat
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from cri_shim.images.dockerfile.ignore_rules import IgnoreRules, compile_pattern, has_wildcards
+
+#: How many symbolic links one path may lead through, as in Linux.
+MAX_LINKS = 40
+
+
+class ContextCopy:
+    """A copy of parts of `source` in the new `directory`, owned by root. It never includes the directory `cache`."""
+
+    def __init__(self, source: Path, directory: Path, rules: IgnoreRules, cache: Path) -> None:
+        self.directory = directory
+        self._source = source.resolve()
+        self._rules = rules
+        self._cache = cache.stat()
+        directory.mkdir()
+        directory.chmod(0o755)
+
+    def add(self, pattern: str, links: int = 0) -> list[str]:
+        """Copies what a source of COPY names, and returns the relative paths. Raises OSError and ValueError.
+
+        Symbolic links in `pattern` are followed as if the context were the root directory; `links` counts them.
+        """
+        if links > MAX_LINKS:
+            raise ValueError(f"{pattern} leads through too many symbolic links")
+        names = [name for name in posixpath.normpath(f"/{pattern}").split("/") if name]
+        with _opened(str(self._source), None) as root:
+            paths = self._add_children(root, "", names, links)
+        return paths if names else [".", *paths]
+
+    def digest(self, paths: Iterable[str]) -> str:
+        """Returns a checksum of the names, modes and contents of copied files."""
+        digest = hashlib.sha256()
+        for path in paths:
+            copy = self.directory / path
+            mode = copy.lstat().st_mode
+            content = os.readlink(copy) if stat.S_ISLNK(mode) else ""
+            if stat.S_ISREG(mode):
+                with copy.open("rb") as file:
+                    content = hashlib.file_digest(file, "sha256").hexdigest()
+            digest.update(ascii((path, mode, content)).encode())
+        return digest.hexdigest()
+
+    def _add_children(self, parent: int, prefix: str, names: Sequence[str], links: int) -> list[str]:
+        """Copies the entries of an open directory that match `names`, the rest of a pattern; all if that is empty."""
+        children = list(names[:1])
+        if not names or has_wildcards(names[0]):
+            children = sorted(filter(compile_pattern(names[0] if names else "*").match, os.listdir(parent)))
+        paths = []
+        for child in children:
+            try:
+                paths += self._add_entry(parent, prefix + child, names, links)
+            except FileNotFoundError:
+                continue
+            except PermissionError:
+                if not self._rules.ignores(prefix + child):
+                    path = self._source / prefix / child
+                    raise ValueError(f"{path} is not readable; add it to .dockerignore") from None
+        return paths
+
+    def _add_entry(self, parent: int, path: str, names: Sequence[str], links: int) -> list[str]:
+        directory, name = posixpath.split(path)
+        status = os.lstat(name, dir_fd=parent)
+        copy = self.directory / path
+        is_ignored = self._rules.ignores(path)
+        paths = [] if is_ignored or names[1:] else [path]
+        if stat.S_ISDIR(status.st_mode):
+            if os.path.samestat(status, self._cache) or (is_ignored and not self._rules.may_have_exceptions_in(path)):
+                return []
+            with _opened(name, parent) as descriptor:
+                if copy.is_symlink():  # writes must not follow it
+                    raise ValueError(f"{path} has changed during the build; try again")
+                copy.mkdir(exist_ok=True)
+                paths += self._add_children(descriptor, f"{path}/", names[1:], links)
+                _copy_attributes(descriptor, copy)
+            if is_ignored and not os.listdir(copy):
+                copy.rmdir()
+        elif is_ignored:
+            return []
+        elif stat.S_ISLNK(status.st_mode):
+            target = os.readlink(name, dir_fd=parent)
+            with suppress(FileExistsError):
+                copy.symlink_to(target)
+            if names:
+                paths += self.add(posixpath.join(directory, target, *names[1:]), links + 1)
+        elif not stat.S_ISREG(status.st_mode):
+            return []
+        elif paths and not os.path.lexists(copy):
+            with _opened(name, parent) as descriptor:
+                shutil.copyfile(f"/proc/self/fd/{descriptor}", copy)
+                _copy_attributes(descriptor, copy)
+        return paths
+
+
+@contextmanager
+def _opened(name: str, parent: int | None) -> Iterator[int]:
+    """Opens a file or directory, but no link: a container that mounts the context may replace files at any time."""
+    descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _copy_attributes(source: int, copy: Path) -> None:
+    shutil.copystat(f"/proc/self/fd/{source}", copy)

@@ -1,0 +1,85 @@
+"""The preparation of builds. tests/docker_reference compares their results with Docker's."""
+
+import os
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from cri_shim.images.dockerfile.context import ContextCopy
+from cri_shim.images.dockerfile.ignore_rules import IgnoreRules
+from cri_shim.images.dockerfile.inputs import BuildInputs
+from cri_shim.images.dockerfile.options import BuildOptions
+from cri_shim.images.dockerfile.rewrite import BaseImage, Rewriter
+
+
+def requested_images(directory: Path, text: str, *flags: str) -> set[str]:
+    """Rewrites a Dockerfile for buildah 1.28."""
+    names = set()
+
+    def get(name: str, platform: str) -> BaseImage:
+        names.add(name)
+        return BaseImage("id", {})
+
+    options = BuildOptions.parse(flags)
+    images = cast(Any, SimpleNamespace(get=get, work_dir=directory))
+    inputs = BuildInputs(directory / "Dockerfile", str(directory), options, images, directory)
+    Rewriter(inputs, (1, 28), options.build_args, options.platform_args("amd64")).rewrite(text)
+    return names
+
+
+def test_the_images_that_a_dockerfile_needs(tmp_path: Path) -> None:
+    text = """
+        ARG GO="1.26"
+        ARG BASE=gcr.io/distroless/static
+        FROM unused
+        FROM --platform=$BUILDPLATFORM golang:${GO} AS builder
+        RUN --mount=type=bind,from=tools:2,target=/t make
+        from ${BASE}:${TAG:-latest}
+        COPY --chown=1:1 --from=builder /a /a
+        COPY --from=nginx /b /b
+    """
+    expected = {"golang:1.27", "tools:2", "gcr.io/distroless/static:latest", "nginx"}
+    assert requested_images(tmp_path, text, "--build-arg", "GO=1.27") == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("", "no FROM"),
+        ("FROM", "line 1: write FROM"),
+        ("FROM $UNSET", "line 1: .* --build-arg"),
+        ("FROM a AS b\nCOPY --from=b x y", "depends on itself"),
+        ("FROM a\nENV A='b", "line 2: a closing '"),
+        ("FROM a\nRUN <<END\ntrue", "has no end"),
+        ("FROM a\n\nCOPY missing /", "line 3: missing is not in the build context"),
+        ("FROM a\nRUN <<END\nEND\nRUN --network=none true", "(?s)line 2: a here.*line 4: RUN --network.*conda-forge"),
+    ],
+)
+def test_errors_say_what_to_change(tmp_path: Path, text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        requested_images(tmp_path, text)
+
+
+def test_only_requested_files_of_the_context_are_copied(tmp_path: Path) -> None:
+    context = tmp_path / "context"
+    (cache := context / "cache").mkdir(parents=True)
+    for path in (tmp_path / "outside", context / "used", context / "unused"):
+        path.touch()
+    for name, target in {"up": "..", "absolute": str(tmp_path), "loop": "loop"}.items():
+        (context / name).symlink_to(target)
+    os.mkfifo(context / "pipe")
+    copy = ContextCopy(context, cache / "copy", IgnoreRules(""), cache)
+    assert copy.add("up/used") == ["used"]
+    assert not (copy.directory / "unused").exists()
+    for pattern in ("../outside", "up/outside", "absolute/outside", "pipe", "cache"):
+        assert copy.add(pattern) == []
+    with pytest.raises(ValueError, match="too many symbolic links"):
+        copy.add("loop")
+
+
+def test_ignored_directories_are_searched_only_for_possible_exceptions() -> None:
+    rules = IgnoreRules("*\n!src/*.py\n!*.md\n!lib/**/keep\nlib/vendor")
+    directories = "src", "src/deep", "source", "lib", "lib/a/b", "lib/vendor", "node_modules"
+    assert list(filter(rules.may_have_exceptions_in, directories)) == ["src", "lib", "lib/a/b"]

@@ -69,6 +69,19 @@ node skiffctl rollout status deployment/web --timeout=300s
 node skiffctl exec deployment/web -- sh -c 'echo kept >/data/index.html'
 responds
 
+if [[ $(dpkg --print-architecture) == amd64 ]]; then
+  step "the included buildah needs no other package"
+  [[ -z $(command -v buildah || true) && $(LD_DEBUG=libs $old/bin/buildah --version 2>&1) != */home/* ]]
+  install -D /dev/stdin /root/app/Dockerfile <<'END'
+FROM skiff.local/toolbox
+COPY --link Dockerfile /copy
+RUN --mount=target=source,rw <<SCRIPT
+cmp /copy source/Dockerfile
+SCRIPT
+END
+  node skiff image build -t app /root/app
+fi
+
 step "a newer package restarts nothing"
 pids=$(components_of $old) container=$(container) files=$(find $old -type f ! -name '*.pyc' | wc -l)
 apt install /packages/*-2_*.deb

@@ -25,17 +25,22 @@ create_python() { # ARCH DIRECTORY [FLAG...]
 echo "release: Python for $arch"
 create_python "$(dpkg --print-architecture)" "$work/native"
 python=$work/native/bin/python3.11
-create_python "$arch" "$tree" --relocate-prefix "$prefix"
+buildah=()
+[[ ! -e deploy/package/buildah-$arch.txt ]] || buildah=(-f "deploy/package/buildah-$arch.txt")
+create_python "$arch" "$tree" --relocate-prefix "$prefix" "${buildah[@]}"
 "$python" - "$tree" <<'END'
-import json, pathlib, shutil, sys
+import json, pathlib, re, shutil, sys
 tree = pathlib.Path(sys.argv[1])
 for record in tree.glob("conda-meta/*.json"):
     licences = pathlib.Path(json.loads(record.read_text())["extracted_package_dir"], "info/licenses")
     if licences.exists():
         shutil.copytree(licences, tree / "licences" / record.stem)
+# Its RPATH ends with a directory of the machine that built it. Root must not load libraries from a home directory.
+for program in tree.glob("bin/buildah"):
+    program.write_bytes(re.sub(rb"(?<=/lib):/home/[^\0]*", lambda path: bytes(len(path[0])), program.read_bytes()))
 END
 find "$tree" -mindepth 1 -maxdepth 1 ! -name bin ! -name lib ! -name share ! -name ssl ! -name licences -exec rm -r {} +
-find "$tree/bin" "$tree/share" -mindepth 1 -maxdepth 1 ! -name python3.11 ! -name zoneinfo ! -name licenses -exec rm -r {} +
+find "$tree/bin" "$tree/share" -mindepth 1 -maxdepth 1 ! -name python3.11 ! -name buildah ! -name zoneinfo ! -name licenses -exec rm -r {} +
 rm -rf "$library"/{ensurepip,idlelib,lib2to3,tkinter,turtledemo,test,config-*} "$tree"/lib/{pkgconfig,cmake,*.a} "$tree"/ssl/{certs,misc}
 # Keeps the packages in the user's home directory off the import path.
 echo "include-system-site-packages = false" >"$tree/pyvenv.cfg"

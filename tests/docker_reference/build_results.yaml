@@ -134,6 +134,11 @@ arguments-in-each-instruction:
     Labels: {version: v1}
     User: '2'
     WorkingDir: /a
+brackets:
+- brackets:
+    /arr[0].txt: 644 0:0 x
+    Env: ['PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin']
+    WorkingDir: /
 changed-argument:
 - changed-argument:
     Cmd: [web, '8080']
@@ -438,7 +443,6 @@ links:
 - links:
     /files: 755 0:0 directory
     /files/absolute: 644 0:0 x
-    /files/arr[0].txt: 644 0:0 x
     /files/code: 644 0:0 one
     /mounted: 644 0:0 one
     /tree: 755 0:0 directory
@@ -451,7 +455,6 @@ links:
 - links:
     /files: 755 0:0 directory
     /files/absolute: 644 0:0 x
-    /files/arr[0].txt: 644 0:0 x
     /files/code: 644 0:0 two
     /mounted: 644 0:0 two
     /tree: 755 0:0 directory
@@ -704,7 +707,7 @@ settings-of-the-base:
       Test: [CMD-SHELL, 'true']
     Shell: [/bin/ash, -c]
     User: www
-    WorkingDir: /srv/app
+    WorkingDir: /tmp
 - settings-of-the-base:
     /srv: 755 0:0 directory
     Cmd: [web, '8080']

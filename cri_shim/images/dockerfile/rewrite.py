@@ -304,9 +304,10 @@ class Rewriter:
                 raise _not_found(instruction, source)
         if not sources:
             return
-        if "--link" in options and self._buildah < versions.COPY_LINK:
+        if "--link" in options and ("--chown" in options or self._buildah < versions.COPY_LINK):
             flags = [flag for flag in flags if flag[0] != "--link"]
-            self._warn(instruction, "has no --link, so the copy follows symbolic links in its destination")
+            if "--chown" not in options:  # with it, Docker makes an ordinary copy, too
+                self._warn(instruction, "has no --link, so the copy follows symbolic links in its destination")
         arguments = instruction.arguments if instruction.here_documents else _array([*sources, words[-1]])
         stage.lines.append(str(replace(instruction, flags=_format_flags(flags), arguments=arguments)))
 

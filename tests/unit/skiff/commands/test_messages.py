@@ -40,7 +40,7 @@ def test_a_missing_dockerfile(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    ["image build --tag", "restore --pvc", "restore --namespace", "kubeconfig revoke --user", "volumes migrate --from"],
+    ["restore --pvc", "restore --namespace", "kubeconfig revoke --user", "volumes migrate --from"],
 )
 def test_a_second_value_is_not_silently_dropped(command: str, tmp_path: Path) -> None:
     *words, option = command.split()

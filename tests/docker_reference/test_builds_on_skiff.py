@@ -19,7 +19,10 @@ from tests.docker_reference.engine import VARIABLE, debian_13
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.rootless import ADDRESS, rootless_host
 
-pytestmark = pytest.mark.skipif(VARIABLE not in os.environ, reason="run `make test SUITE=docker-reference`")
+pytestmark = [
+    pytest.mark.skipif(VARIABLE not in os.environ, reason="run `make test SUITE=docker-reference`"),
+    pytest.mark.timeout(1800),  # the first test may install Debian
+]
 NODES = [(mode, origin) for mode in ("sudo", "rootless") for origin in ("installed", "trixie", "conda")]
 
 

@@ -12,6 +12,7 @@ CREATES_NAMESPACES = {
     "tests/support/hosts/": "the harness",
     "tests/addons/test_standard_paths.py": "another runtime's pod, inside a host",
     "tests/chaos/lifecycle/__main__.py": "encloses all hosts, so that the kernel cleans up",
+    "tests/docker_reference/engine.py": "confines the mounts of debootstrap",
     "tests/e2e/test_backup_consistency.py": "confines a restored database",
     "tests/integration/test_power_loss.py": "hides one mount",
     "tests/networks/firewall_programs.py": "confines a daemon on a host",

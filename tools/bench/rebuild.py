@@ -27,13 +27,15 @@ def main() -> None:
         _, user.kubeconfig = user.start_cluster()
         user.write("base/Dockerfile", "FROM skiff.local/toolbox\nCOPY files /files\n")
         user.write("app/Dockerfile", "FROM skiff.local/base\nCOPY version /\n")
+        user.write("app/version", "")
         size = BASE_BYTES // BASE_FILES
         user.sh(f"mkdir base/files; head -c {BASE_BYTES} /dev/urandom | split -a 4 -b {size} - base/files/")
-        user.sh("skiff image build -t skiff.local/base base")
+        user.sh("skiff image build --iidfile=base.id -t skiff.local/base base")
         pid = NodeDirectory(Path(user.kubeconfig).parent).read().init[0]
         enter = f"nsenter --target={pid} --preserve-credentials -U -m -n -p env"
         arguments = f"--pull=missing -t peer {user.home}/app"
         store = "--root=/var/lib/skiff/builds --runroot=/run/skiff/builds"
+        user.sh(f"skiff image build -t app app; {enter} buildah {store} tag $(cat base.id) skiff.local/base")
         commands = {
             "skiff": "skiff image build -t app app",
             "buildah": f"{enter} buildah {store} build --layers --format=docker {arguments}",
@@ -41,6 +43,8 @@ def main() -> None:
         if options.baseline:
             skiff = f"PYTHONPATH={options.baseline.resolve()} python -P -m skiff"
             commands["baseline"] = f"{enter} {skiff} image build {arguments}"
+            # Like the baseline, without the process that enters the node's namespaces.
+            commands["entered"] = f"{enter} python -P -m skiff image build {arguments}"
         samples = defaultdict(list)
         for number in range(options.rounds + 1):
             for name, command in commands.items():

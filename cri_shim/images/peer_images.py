@@ -22,8 +22,7 @@ from cri_shim.images.image_build import sha256_digest
 from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, BlobDescriptor
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import ImageReference
-from cri_shim.images.registry_types import Manifest, RegistryError
-from cri_shim.images.shared_images import UncheckedSource
+from cri_shim.images.registry_types import Manifest, RegistryError, UncheckedSource
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient

@@ -66,3 +66,13 @@ class Manifest:
 
     def document(self) -> dict[str, Any]:
         return decode_untrusted_json(self.body, dict, "the manifest")
+
+
+@dataclass(frozen=True, slots=True)
+class UncheckedSource:
+    """A node from which an image could not be requested or copied, or the apiserver that lists these nodes."""
+
+    #: Its name and the error.
+    description: str
+    #: Whether it is known to be down, so that waiting for it would only prolong an outage.
+    is_down: bool = False

@@ -6,23 +6,15 @@ decides who may have them.
 
 import json
 from collections.abc import AsyncIterator, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from component_base.rpc import CallContext, Code, RpcError
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import ImageReference, parse_reference
+from cri_shim.images.registry_types import UncheckedSource
 from skiff_pb.images import shared_pb2 as shared
-
-
-class UncheckedSource(NamedTuple):
-    """A node from which an image could not be requested or copied, or the apiserver that lists these nodes."""
-
-    #: Its name and the error.
-    description: str
-    #: Whether it is known to be down, so that waiting for it would only prolong an outage.
-    is_down: bool = False
 
 
 class SharedImages:

@@ -11,7 +11,7 @@ from component_base.rpc import Code, RpcError
 from cri_shim.image_service import SOURCE_GRACE_NS, ImageService
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.images.peer_images import _has_no_image
-from cri_shim.images.shared_images import UncheckedSource
+from cri_shim.images.registry_types import UncheckedSource
 from kubelet.cri.client import CriError
 from skiff_pb.cri import runtime_pb2 as cri
 

@@ -18,12 +18,13 @@ from apimachinery import Obj
 from cri_shim.images.dockerfile import versions
 from cri_shim.images.dockerfile.ignore_rules import has_wildcards
 from cri_shim.images.dockerfile.syntax import Instruction, parse, parse_mount, quote
-from cri_shim.oci.oci_spec import DEFAULT_PATH
 
 #: The finished image does not have this label.
 CACHE_LABEL = "skiff.local/cache-key"
 #: The name of an additional context without files, which the build needs.
 EMPTY_CONTEXT = "empty-directory"
+#: What BuildKit adds to an image without one.
+DEFAULT_PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #: Computes a checksum. Most are never needed.
 Digest = Callable[[], str]
 _URL = re.compile(r"\w+://|git@")
@@ -150,7 +151,7 @@ class Rewriter:
             title = f"buildah {versions.format_version(self._buildah)} cannot build this:"
             raise ValueError("\n".join([title, *problems, versions.HOW_TO_UPGRADE]))
         lines += [line for stage in self._stages.values() for line in stage.lines]
-        settings = {
+        settings: Obj = {
             "Env": [f"{name}={value}" for name, value in last.environment.items()],
             "OnBuild": list(last.triggers) or None,
             "Volumes": {path: {} for path in last.volumes} or None,

@@ -11,8 +11,9 @@ from component_base import mount_table, mounting
 from cri_shim.images.dockerfile_build import BuildahImageBuilder
 from cri_shim.images.image_store import open_images
 from tests.integration.cri_shim.node import Node
-from tests.integration.cri_shim.test_images import Registry, small_image, unmount_below
+from tests.integration.cri_shim.registry import Registry
 from tests.integration.cri_shim.test_images import registry as registry
+from tests.integration.cri_shim.test_images import small_image, unmount_below
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah"),

@@ -96,6 +96,8 @@ class HostPortChecker:
 def find_port_owner(port: Port, addresses: Iterable[str], pods: Iterable[Pod]) -> str:
     """Returns what uses a port of this node: a pod through its hostPort, or a listening process. Blocks."""
     for pod in pods:
-        if any((host_port.protocol.lower(), host_port.hostPort) == port for host_port in pod_host_ports(pod)):
+        # No Service is published on a loopback address.
+        external = [host_port for host_port in pod_host_ports(pod) if not host_port.hostIP.startswith("127.")]
+        if any((host_port.protocol.lower(), host_port.hostPort) == port for host_port in external):
             return f"pod {pod.metadata.namespace}/{pod.metadata.name}"
     return find_listening_process(*port, addresses)

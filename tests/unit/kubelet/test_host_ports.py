@@ -82,6 +82,9 @@ async def test_host_ports_of_pods_count(bench: HostPortHarness) -> None:
     body = {"metadata": {"name": "edge", "namespace": "x"}, "spec": {"containers": [{"name": "c", "ports": ports}]}}
     bench.pods = [msgspec.convert(body, Pod)]
     assert await bench.ask("tcp-8080") == "used by pod x/edge"
+    ports[0] |= {"hostPort": 8081, "hostIP": "127.0.0.1"}
+    bench.pods = [msgspec.convert(body, Pod)]
+    assert await bench.ask("tcp-8081") == FREE
 
 
 @pytest.mark.parametrize(

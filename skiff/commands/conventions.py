@@ -13,6 +13,7 @@ from skiff.commands import rootless_dispatch
 from skiff.node.config import oldest_version
 from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.supervisor import status
+from skiff.rootless.directory import compose_node_hint
 
 
 class ProgressPrinter:
@@ -81,10 +82,10 @@ def require_state_dir_access(directory: Path, command: str) -> None:
         from skiff.node.host import preflight
 
         if nearest == directory.absolute() or not os.access(nearest, os.X_OK):
-            fail(f"the cluster in {directory} belongs to root; run {preflight.sudo_command()}")
+            fail(f"the cluster in {directory} belongs to root; run {preflight.sudo_command()}{compose_node_hint()}")
         if command == "restore":
             fail(f"creating {directory} needs root; run {preflight.sudo_command()}")
-        fail(f"there is no cluster in {directory}; `skiff up` creates one")
+        fail(f"there is no cluster in {directory}; `skiff up` creates one{compose_node_hint()}")
 
 
 STATE_DIR = click.option(

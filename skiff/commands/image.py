@@ -436,6 +436,7 @@ def list_images(target: Target, output: str | None) -> None:
                 "repoDigests": info.digests,
                 "size": info.size,
                 "pinned": info.pinned,
+                "config": info.process,
             }
             for info in infos
         ]

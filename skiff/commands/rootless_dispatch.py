@@ -12,7 +12,7 @@ from component_base import subprocesses
 from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
 from skiff.node.config.settings import DEFAULT_STATE
-from skiff.rootless.directory import NodeDirectory, enclosing_node, from_kubeconfig
+from skiff.rootless.directory import NodeDirectory, compose_node, enclosing_node, from_kubeconfig
 
 #: These commands handle a rootless node themselves, from outside.
 RUN_OUTSIDE = ("down", "stop", "delete", "image")
@@ -24,7 +24,8 @@ RUN_INSIDE = (
 def resolve_state_dir(context: click.Context, directory: Path) -> Path:
     """Returns the state directory on which a command acts. Does not return if the command runs in a rootless node.
 
-    Without --state-dir, $KUBECONFIG can select a rootless node. Raises CommandError.
+    Without --state-dir, $KUBECONFIG can select a rootless node, and that of `skiff compose up` is the last resort.
+    Raises CommandError.
     """
     if enclosing_node():
         return DEFAULT_STATE
@@ -32,7 +33,7 @@ def resolve_state_dir(context: click.Context, directory: Path) -> Path:
     is_supported = command in (*RUN_OUTSIDE, *RUN_INSIDE)
     node = NodeDirectory(Path(os.path.realpath(directory)))
     if is_supported and context.get_parameter_source("state_dir") is ParameterSource.DEFAULT:
-        node = from_kubeconfig() or node
+        node = from_kubeconfig() or _only_cluster(context) or node
     if not node.exists():
         return directory
     node.require_owner()
@@ -42,6 +43,18 @@ def resolve_state_dir(context: click.Context, directory: Path) -> Path:
     if command in RUN_INSIDE:
         run_inside(node)
     return node.path
+
+
+def _only_cluster(context: click.Context) -> NodeDirectory | None:
+    """Returns the node of `skiff compose up` if the user can mean no other. `skiff delete` never guesses."""
+    if not os.geteuid() or os.environ.get("KUBECONFIG") or context.find_root().invoked_subcommand == "delete":
+        return None
+    node = compose_node()
+    others = DEFAULT_STATE, Path.home() / ".kube/config"
+    if not node.exists() or any(map(os.path.exists, others)):
+        return None
+    click.echo(f"Using the cluster of `skiff compose up` in {node.path}.", err=True)
+    return node
 
 
 def run_inside(node: NodeDirectory) -> NoReturn:

@@ -42,11 +42,15 @@ def pod_spec(project: Project, name: str) -> Obj:
     hostname = service.get("hostname", "")
     if hostname != object_name(hostname):
         project.warnings.append(f"services.{name}.hostname becomes {object_name(hostname)}")
+    uses_host_network = service.get("network_mode") == "host"
     return compact(
         containers=[_container(project, name)],
         hostname=object_name(hostname),
         hostAliases=_host_aliases(project, name),
-        dnsConfig=compact(searches=service.get("dns_search")),
+        hostNetwork=uses_host_network or None,
+        # With the default of 5, a search domain with a wildcard record would capture outside names.
+        # Docker's 0 would make musl skip the search list, by which the services' names resolve.
+        dnsConfig=compact(searches=service.get("dns_search"), options=[{"name": "ndots", "value": "1"}]),
         nodeSelector=compact(**{"kubernetes.io/arch": service.get("platform", "").partition("/")[2]}),
         securityContext=_pod_security(project, name),
         shareProcessNamespace=service.get("init") or None,  # the pause container is then PID 1
@@ -78,7 +82,7 @@ def _container(project: Project, name: str) -> Obj:
         args=list(map(_literal, args or ())),
         workingDir=service.get("working_dir"),
         env=[{"name": key, "value": _literal(value)} for key, value in environment.items() if value is not None],
-        readinessProbe=readiness_probe(service),
+        readinessProbe=readiness_probe(project, name),
         resources=_resources(service),
         securityContext=_container_security(project, name),
         stdin=service.get("stdin_open"),
@@ -86,16 +90,26 @@ def _container(project: Project, name: str) -> Obj:
     )
 
 
-def readiness_probe(service: Obj) -> Obj | None:
+def _image_healthcheck(config: Obj) -> Obj:
+    """Returns an image's HEALTHCHECK with the keys of a Compose file."""
+    check = config.get("Healthcheck") or {}
+    fields = {"interval": "Interval", "timeout": "Timeout", "start_interval": "StartInterval"}
+    durations = {key: f"{check[field]}ns" for key, field in fields.items() if check.get(field)}
+    return compact(test=check.get("Test"), retries=check.get("Retries"), **durations)
+
+
+def readiness_probe(project: Project, name: str) -> Obj | None:
     """Converts a health check. It is no liveness probe, since Docker does not restart unhealthy containers."""
-    check = service.get("healthcheck", {})
+    config = project.image_config(name)
+    check = _image_healthcheck(config) | project.services[name].get("healthcheck", {})
+    shell = config.get("Shell") or ["/bin/sh", "-c"]
     kind, *words = check.get("test") or ["NONE"]
     if kind == "NONE" or check.get("disable"):
         return None
     interval = _seconds(check.get("interval", "0s")) or 30
     period = min(interval, _seconds(check.get("start_interval", "0s")) or MAX_PROBE_SECONDS)
     return {
-        "exec": {"command": list(map(_literal, ["/bin/sh", "-c", *words] if kind == "CMD-SHELL" else words))},
+        "exec": {"command": list(map(_literal, [*shell, *words] if kind == "CMD-SHELL" else words))},
         "periodSeconds": period,
         "timeoutSeconds": _seconds(check.get("timeout", "0s")) or 30,
         "failureThreshold": math.ceil((check.get("retries") or 3) * interval / period),
@@ -117,9 +131,11 @@ def _resources(service: Obj) -> Obj:
 def _numeric_id(project: Project, key: str, text: str) -> int | None:
     if text.isdecimal():
         return int(text)
-    if text not in ("", "root"):
-        project.errors.append(f"{key}: Kubernetes needs a numeric ID instead of {text!r}")
-    return 0 if text else None
+    if text not in ("", "root") and not project.cluster.reads_images:
+        hint = "`skiff compose up` looks it up, and `skiff compose run SERVICE id` prints it"
+        project.errors.append(f"{key}: Kubernetes needs a numeric ID instead of {text!r}; {hint}")
+    # `accounts.resolve` replaces other names before anything is applied.
+    return 0 if text == "root" else None
 
 
 def _container_security(project: Project, name: str) -> Obj:
@@ -149,7 +165,7 @@ def _pod_security(project: Project, name: str) -> Obj:
     return compact(
         seccompProfile={"type": "RuntimeDefault"},  # as in Docker
         sysctls=[{"name": key, "value": value} for key, value in sysctls.items()],
-        supplementalGroups=groups,
+        supplementalGroups=[group for group in groups if group is not None],
     )
 
 
@@ -157,7 +173,10 @@ def _host_aliases(project: Project, name: str) -> list[Obj]:
     by_address: dict[str, list[str]] = {}
     for entry in project.services[name].get("extra_hosts", ()):
         host, address = re.split("[=:]", entry, maxsplit=1)
-        if address == "host-gateway":
-            project.errors.append(f"services.{name}.extra_hosts: host-gateway is not supported; use the host's address")
+        if address == "host-gateway" and not (address := project.cluster.host_address):
+            reason = "host-gateway needs `skiff compose up` on the only node of root's cluster"
+            hint = "write the host's LAN address instead"
+            project.warnings.append(f"services.{name}.extra_hosts: {host} will not resolve, since {reason}; {hint}")
+            continue
         by_address.setdefault(address.strip("[]"), []).append(host)
     return [{"ip": address, "hostnames": hosts} for address, hosts in by_address.items()]

@@ -1,59 +1,58 @@
-"""Applies and removes the objects of a Compose project. Methods raise CommandError or the client's errors."""
+"""Applies a Compose project, and waits for its services. Methods raise CommandError or the client's errors."""
 
 import asyncio
 import copy
 import hashlib
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from apimachinery import Obj
-from apimachinery.errors import StatusError, tolerate
+from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from diagnostics.client import Reader, resource_path
 from diagnostics.why import diagnose, format_diagnosis
-from kubeclient.rest import APPLY_PATCH, RestClient
+from kubeclient.rest import APPLY_PATCH
+from skiff.compose import anonymous_volumes, networking
 from skiff.compose.containers import readiness_probe
-from skiff.compose.documents import KINDS, PROJECT_LABEL, SERVICE_LABEL, Document
-from skiff.compose.project import Project
+from skiff.compose.documents import KINDS, PROJECT_LABEL, WORKLOADS, Document, pod_of
+from skiff.compose.objects import POLL_SECONDS, ProjectObjects, container_status, has_failed, path_of
+from skiff.compose.storage import has_image_volumes
 from skiff.errors import CommandError
 from skiff.testing.cluster import is_met
 
 #: A pod annotation that changes with the pod's manifest, image, secrets and configs, so that it is replaced.
 REVISION = "skiff.dev/compose-revision"
-WORKLOADS = ("Deployment", "Job")
-POLL_SECONDS = 0.3
 #: A container without a health check is Ready for a moment even if it crashes at once.
 SETTLE_SECONDS = 2.0
 PROGRESS_SECONDS = 15.0
-#: A service may crash a few times while its database starts.
-MAX_RESTARTS = 3
-_FATAL_REASONS = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerError")
+#: An annotation of a Deployment that was scaled to zero because its task has completed.
+EXITED = "skiff.dev/compose-exited"
+WRITABLE_LAYER = (
+    "Unlike in Docker, a restart or crash discards the files outside volumes; list those to keep under `volumes`"
+)
+HEALTHY, STARTED = "service_healthy", "service_started"
+COMPLETED = "has completed"
 _APPLY = {"fieldManager": "skiff-compose", "force": "true", "fieldValidation": "Strict"}
 
 
 class Deployer:
     """Manages one project in one cluster."""
 
-    def __init__(self, client: RestClient, project: Project, timeout: float, report: Callable[[str], None]) -> None:
-        """`timeout` is in seconds, for each service."""
-        self._client = client
-        self._project = project
-        self._timeout = timeout
-        self._report = report
+    def __init__(self, objects: ProjectObjects) -> None:
+        self._objects = objects
+        self._client = objects.client
+        self._project = objects.project
+        self._timeout = objects.timeout
+        self._report = objects.report
         self._clock = SystemClock()
-
-    async def namespace_exists(self) -> bool:
-        """Fails if the namespace is not this project's."""
-        name = self._project.namespace
-        namespace = await self._client.find(f"/api/v1/namespaces/{name}")
-        if namespace and namespace["metadata"].get("labels", {}).get(PROJECT_LABEL) != self._project.label:
-            raise CommandError(f"namespace {name} does not belong to this project; choose another --project-name")
-        return namespace is not None
+        #: The services that exited with 0 and have no restart policy, whose Deployments are scaled to zero.
+        self._stopped: set[str] = set()
+        #: The services that got new pods.
+        self.started: set[str] = set()
 
     async def validate(self, documents: Sequence[Document]) -> None:
         """Has the apiserver check all objects in a dry run. Fails if one would replace an object of somebody else."""
-        # A dry run needs an existing namespace.
-        namespace = self._project.namespace if await self.namespace_exists() else "default"
+        namespace = await self._objects.dry_run_namespace()
         for document in documents[1:]:
             existing = await self._client.find(document.path)
             if existing and PROJECT_LABEL not in existing["metadata"].get("labels", {}):
@@ -68,58 +67,160 @@ class Deployer:
                     self._project.errors.append(error.message)
         self._project.require_supported()
 
-    async def apply(self, documents: Sequence[Document], image_ids: Mapping[str, str]) -> None:
-        """Brings the cluster in line with the documents, in the order of depends_on, and waits for all services."""
-        await self.remove(keep={document.path for document in documents})
-        versions = {}
+    async def create_namespace(self, document: Document) -> None:
+        """Applies the Namespace, and waits for its ServiceAccount, without which no pod is admitted."""
+        await self._client.patch(document.path, document.manifest, APPLY_PATCH, _APPLY)
+        deadline = self._clock.monotonic() + self._timeout
+        while not await self._client.find(f"{document.path}/serviceaccounts/default"):
+            if self._clock.monotonic() > deadline:
+                raise CommandError(f"namespace {document.name} gets no ServiceAccount; check `skiff status`")
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def _apply_supporting(self, documents: Sequence[Document]) -> dict[str, Obj]:
+        """Applies all documents but the workloads, and returns the stored objects by path."""
+        stored = {}
         for document in sorted(documents, key=lambda document: KINDS.index(document.kind)):
-            # The user may have expanded a volume.
-            is_kept = document.kind == "PersistentVolumeClaim" and await self._client.find(document.path)
-            if document.kind not in WORKLOADS and not is_kept:
-                stored = await self._client.patch(document.path, document.manifest, APPLY_PATCH, _APPLY)
-                versions[document.kind, document.name] = stored["metadata"]["resourceVersion"]
+            if document.kind == "PersistentVolumeClaim" and await self._client.find(document.path):
+                # The user may have expanded it.
+                await self._client.patch(document.path, {"metadata": document.manifest["metadata"]})
+            elif document.kind not in WORKLOADS:
+                stored[document.path] = await self._client.patch(document.path, document.manifest, APPLY_PATCH, _APPLY)
+        return stored
+
+    async def apply(
+        self,
+        documents: Sequence[Document],
+        *,
+        rerun: bool = True,
+        recreate: Collection[str] = (),
+        conditions: Mapping[str, str],
+    ) -> dict[str, str]:
+        """Applies the documents in the order of depends_on, and returns the state of each service.
+
+        `rerun` also starts unchanged services that have completed. Those in `recreate` get new pods in any case.
+        `conditions` has the condition of depends_on that each service must reach.
+        """
+        stored = await self._apply_supporting(documents)
+        versions = {
+            (obj["kind"], obj["metadata"]["name"]): obj["metadata"]["resourceVersion"] for obj in stored.values()
+        }
         workloads = {document.service: document for document in documents if document.kind in WORKLOADS}
         revisions: dict[str, str] = {}
-        for name in self._project.start_order():
+        for name in filter(workloads.__contains__, self._project.start_order()):
             document = workloads[name]
+            services = [stored[each.path] for each in documents if (each.kind, each.service) == ("Service", name)]
+            networking.assign_host_ports(pod_of(document.manifest), services)
             template = document.manifest["spec"]["template"]
             inputs = [document.manifest if document.kind == "Job" else template, _file_versions(template, versions)]
-            inputs.append(image_ids.get(self._project.image(name)))
+            inputs.append(self._project.images.get(name, {}).get("id"))
+            is_forced = name in recreate
             for other, dependency in self._project.dependencies(name).items():
                 await self._wait(workloads[other], revisions[other], dependency["condition"])
-                if dependency.get("restart"):
-                    inputs.append(revisions[other])
+                is_forced |= bool(dependency.get("restart")) and other in self.started
             revisions[name] = hashlib.sha256(json.dumps(inputs, sort_keys=True).encode()).hexdigest()[:16]
-            await self._apply_workload(document, revisions[name])
-        for name, revision in revisions.items():
-            await self._wait(workloads[name], revision, "service_healthy")
-        await asyncio.sleep(SETTLE_SECONDS)
-        for name, revision in revisions.items():
-            self._report(f"{name} {await self._wait(workloads[name], revision, 'service_healthy')}")
+            await self._apply_workload(document, revisions[name], rerun, is_forced)
+        return await self._settle(
+            [(workloads[name], revision, conditions[name]) for name, revision in revisions.items()]
+        )
 
-    async def _apply_workload(self, document: Document, revision: str) -> None:
+    async def _stored(self, name: str) -> Document:
+        """Returns a service's workload as it is in the cluster. Fails unless its volumes outlive its pods."""
+        workload = await self._objects.workload(name)
+        if workload is None:
+            raise CommandError(f"service {name} has not been started; run `skiff compose up`")
+        if not has_image_volumes(workload["spec"]["template"]):
+            hint = "`skiff compose up --force-recreate` keeps them where it can read the image"
+            raise CommandError(f"{name} would lose the files in its image's VOLUME, if it has one; {hint}")
+        return Document(workload, "", name)
+
+    async def stop(self, names: Sequence[str]) -> None:
+        """Removes the pods of services, in this order. All their volumes stay attached."""
+        for document in [await self._stored(name) for name in names]:
+            self._report(f"stopping {document.service}")
+            await self._stop(document)
+
+    async def restart(self, names: Sequence[str]) -> None:
+        """Replaces the pods of services as they are in the cluster, whatever the file says now."""
+        documents = [await self._stored(name) for name in names]
+        waits = [(document, _revision(document.manifest["spec"]["template"]), STARTED) for document in documents]
+        for document in documents:
+            self._report(f"restarting {document.service}")
+            self.started.add(document.service)
+            if document.kind == "Job":
+                await self._objects.delete([document.manifest])
+                await self._client.patch(document.path, _new_job(document.manifest), APPLY_PATCH, _APPLY)
+            else:
+                replicas = document.manifest["spec"]["replicas"] or self._project.replicas(document.service)
+                try:
+                    await self._stop(document)
+                finally:
+                    await self._client.patch(
+                        document.path, {"metadata": {"annotations": {EXITED: ""}}, "spec": {"replicas": replicas}}
+                    )
+        await self._settle(waits)
+
+    async def _settle(self, waits: Sequence[tuple[Document, str, str]]) -> dict[str, str]:
+        for wait in waits:
+            await self._wait(*wait)
+        await asyncio.sleep(SETTLE_SECONDS if waits else 0)
+        states = {wait[0].service: await self._wait(*wait) for wait in waits}
+        for name, state in states.items():
+            self._report(f"{name} {state}")
+        return states
+
+    async def _stop(self, document: Document) -> None:
+        """Has a workload remove its pods. One that is merely deleted would share its volumes with its successor."""
+        await self._client.patch(
+            document.path, {"spec": {"suspend": True} if document.kind == "Job" else {"replicas": 0}}
+        )
+        pods = await self._objects.pods(document.service)
+        await self._objects.wait_until_gone([pod for pod in pods if not _has_exited(pod)])
+
+    async def _apply_workload(self, document: Document, revision: str, rerun: bool, is_forced: bool) -> None:
+        name = document.service
         manifest = copy.deepcopy(document.manifest)
         manifest["spec"]["template"]["metadata"].setdefault("annotations", {})[REVISION] = revision
-        existing = await self._client.find(document.path)
-        if existing is None or _revision(existing["spec"]["template"]) != revision or is_met(existing, "Failed"):
-            self._report(f"{'restarting' if existing else 'starting'} {document.service}")
-            if existing and document.kind == "Job":  # its template is immutable
-                await self._delete([document.path])
+        existing = await self._objects.workload(name)
+        pods = await self._pods(document, revision)
+        if existing is None:
+            self._report(f"starting {name}")
+            self.started.add(name)
+        elif is_forced or _revision(existing["spec"]["template"]) != revision or _must_start(existing, pods, rerun):
+            self._report(f"restarting {name}")
+            await anonymous_volumes.rescue(self._objects, document)
+            self.started.add(name)
+            if "Job" in (existing["kind"], document.kind):  # its template is immutable
+                await self._objects.delete([existing])
+            elif pods:
+                await self._stop(document)
+        elif existing["metadata"].get("annotations", {}).get(EXITED) and not rerun:
+            self._stopped.add(name)
+            return
         else:
-            for pod in await self._pods(document, revision):
-                if _has_failed(pod):  # try again now, not after the back-off
-                    await self._client.delete(f"{self._pods_path}/{pod['metadata']['name']}")
+            for pod in pods:
+                if _is_backing_off(pod):  # try again now
+                    self.started.add(name)
+                    await self._client.delete(path_of(pod))
+                elif container_status(pod).get("restartCount"):
+                    self._project.warnings.append(f"{name} has exited and was restarted. {WRITABLE_LAYER}")
+        manifest["metadata"]["annotations"] = {EXITED: ""}
         await self._client.patch(document.path, manifest, APPLY_PATCH, _APPLY)
 
-    @property
-    def _pods_path(self) -> str:
-        return f"/api/v1/namespaces/{self._project.namespace}/pods"
-
     async def _pods(self, document: Document, revision: str) -> list[Obj]:
-        pods = await self._client.get(self._pods_path, {"labelSelector": f"{SERVICE_LABEL}={document.name}"})
-        return [
-            pod for pod in pods["items"] if _revision(pod) == revision and "deletionTimestamp" not in pod["metadata"]
-        ]
+        pods = await self._objects.pods(document.service)
+        return [pod for pod in pods if _revision(pod) == revision and "deletionTimestamp" not in pod["metadata"]]
+
+    async def _stop_if_completed(self, document: Document, pods: Sequence[Obj]) -> None:
+        """Stops a task without a restart policy that has just been started, since its Deployment would repeat it."""
+        name = document.service
+        if document.kind == "Job" or name not in self.started or self._project.restart_policy(name)[0]:
+            return
+        if pods and all(_last_exit_code(pod) == 0 for pod in pods):
+            patch = {"metadata": {"annotations": {EXITED: "true"}}, "spec": {"replicas": 0}}
+            await self._client.patch(document.path, patch)
+            self._stopped.add(name)
+            hint = 'give it `restart: "no"`, which also keeps its log'
+            self._project.warnings.append(f"{name} exited with 0, and may have run again before it was stopped; {hint}")
 
     async def _wait(self, document: Document, revision: str, condition: str) -> str:
         """Waits for a condition of depends_on, and returns the service's state. Fails with the output of `why`."""
@@ -127,50 +228,60 @@ class Deployer:
         while True:
             workload = await self._client.get(document.path)
             pods = await self._pods(document, revision)
-            if is_met(workload, "Complete"):
-                return "has completed"
+            await self._stop_if_completed(document, pods)
+            if is_met(workload, "Complete") or document.service in self._stopped:
+                return COMPLETED
             count = workload["spec"].get("replicas", workload["spec"].get("parallelism"))
             now = self._clock.monotonic()
             if sum(_meets(pod, condition) for pod in pods) < count:
                 stable_at = now + (SETTLE_SECONDS if any(map(_has_restarted, pods)) else 0)
             elif now >= stable_at:
-                return "is healthy" if readiness_probe(self._project.services[document.service]) else "is running"
-            has_failed = is_met(workload, "Failed") or any(map(_has_failed, pods))
-            if has_failed or now - start > self._timeout:
+                is_checked = condition == HEALTHY and readiness_probe(self._project, document.service)
+                return "is healthy" if is_checked else "is running"
+            is_final = is_met(workload, "Failed") or any(map(has_failed, pods))
+            if is_final or now - start > self._timeout:
                 diagnosis = await diagnose(Reader(self._client), workload, self._clock.now(), probe=False)
-                problem = "has failed" if has_failed else f"is not ready after {self._timeout:g} s"
+                problem = "has failed" if is_final else f"is not ready after {self._timeout:g} s"
                 raise CommandError(f"service {document.service} {problem}.\n{format_diagnosis(diagnosis)}")
             if now - reported > PROGRESS_SECONDS:
                 self._report(f"waiting for {document.service}")
                 reported = now
             await asyncio.sleep(POLL_SECONDS)
 
-    async def owned_paths(self, kind: str) -> list[str]:
-        """Returns the API paths of the project's objects of a kind."""
-        path = resource_path(kind, self._project.namespace)
-        listing = await self._client.get(path, {"labelSelector": f"{PROJECT_LABEL}={self._project.label}"})
-        return [f"{path}/{item['metadata']['name']}" for item in listing["items"]]
 
-    async def remove(self, keep: Collection[str] = (), volumes: bool = False) -> None:
-        """Deletes the project's objects except the paths in `keep`. The namespace stays: it may hold other objects."""
-        claims = ["PersistentVolumeClaim"] if volumes else []
-        for kinds in (WORKLOADS, ("Service", "NetworkPolicy", "ConfigMap", "Secret", *claims)):
-            paths = [path for kind in kinds for path in await self.owned_paths(kind) if path not in keep]
-            for path in paths:
-                self._report(f"deleting {'/'.join(path.split('/')[-2:])}")
-            await self._delete(paths)
+def _new_job(job: Obj) -> Obj:
+    """Returns a manifest for a stored Job, without the fields that refer to its UID."""
+    spec = copy.deepcopy(job["spec"]) | {"suspend": False}
+    del spec["selector"]
+    template = spec["template"]["metadata"]
+    template["labels"] = {key: value for key, value in template["labels"].items() if "controller-uid" not in key}
+    metadata = {key: job["metadata"][key] for key in ("name", "namespace", "labels")}
+    return {"apiVersion": job["apiVersion"], "kind": "Job", "metadata": metadata, "spec": spec}
 
-    async def _delete(self, paths: Sequence[str]) -> None:
-        """Deletes objects, and waits until they and their pods are gone."""
-        for path in paths:
-            with tolerate(404):
-                await self._client.delete(path, {"propagationPolicy": "Foreground"})
-        deadline = self._clock.monotonic() + self._timeout
-        for path in paths:
-            while await self._client.find(path):
-                if self._clock.monotonic() > deadline:
-                    raise CommandError(f"{path} still exists after {self._timeout:g} s; see `skiffctl why`")
-                await asyncio.sleep(POLL_SECONDS)
+
+def _must_start(workload: Obj, pods: Sequence[Obj], rerun: bool) -> bool:
+    """Returns whether an unchanged workload has stopped, and is to run again."""
+    # A Job's conditions lag behind its pods.
+    have_exited = bool(pods) and all(map(_has_exited, pods))
+    has_stopped = have_exited or is_met(workload, "Complete") or workload["metadata"].get("annotations", {}).get(EXITED)
+    return is_met(workload, "Failed") or bool(workload["spec"].get("suspend")) or (rerun and bool(has_stopped))
+
+
+def _has_exited(pod: Obj) -> bool:
+    """Returns whether a pod's container has exited for good."""
+    if pod["spec"]["restartPolicy"] == "Never" and "terminated" in container_status(pod).get("state", {}):
+        return True
+    return pod["status"].get("phase") in ("Succeeded", "Failed")
+
+
+def _last_exit_code(pod: Obj) -> int | None:
+    states = (container_status(pod).get(key, {}) for key in ("state", "lastState"))
+    return next((state["terminated"]["exitCode"] for state in states if "terminated" in state), None)
+
+
+def _is_backing_off(pod: Obj) -> bool:
+    is_down = _has_restarted(pod) and "running" not in container_status(pod)["state"]
+    return not _has_exited(pod) and (is_down or has_failed(pod))
 
 
 def _file_versions(template: Obj, versions: Mapping[tuple[str, str], str]) -> list[str]:
@@ -185,19 +296,11 @@ def _revision(pod: Obj) -> str:
 
 
 def _meets(pod: Obj, condition: str) -> bool:
-    if condition == "service_started":
-        return bool(pod["status"].get("phase") == "Running")
-    return condition == "service_healthy" and is_met(pod, "Ready")
+    if condition == STARTED:
+        return "running" in container_status(pod).get("state", {})
+    return condition == HEALTHY and is_met(pod, "Ready")
 
 
 def _has_restarted(pod: Obj) -> bool:
     statuses = pod["status"].get("containerStatuses", ())
     return any(status["restartCount"] or "terminated" in status["state"] for status in statuses)
-
-
-def _has_failed(pod: Obj) -> bool:
-    for status in (*pod["status"].get("initContainerStatuses", ()), *pod["status"].get("containerStatuses", ())):
-        reason = status["state"].get("waiting", {}).get("reason")
-        if reason in _FATAL_REASONS or (reason == "CrashLoopBackOff" and status["restartCount"] >= MAX_RESTARTS):
-            return True
-    return False

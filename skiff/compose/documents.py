@@ -14,8 +14,11 @@ from skiff.compose.project import Project
 
 PROJECT_LABEL = "skiff.dev/compose-project"
 SERVICE_LABEL = "app.kubernetes.io/name"
+#: Pods of `skiff compose run` have this instead of SERVICE_LABEL, so that no Service selects them.
+ONE_OFF_LABEL = "skiff.dev/compose-run"
 #: In the order in which they are applied.
 KINDS = "Namespace", "Secret", "ConfigMap", "PersistentVolumeClaim", "NetworkPolicy", "Service", "Deployment", "Job"
+WORKLOADS = "Deployment", "Job"
 
 
 class Document(NamedTuple):
@@ -43,6 +46,12 @@ def new_object(project: Project, kind: str, name: str, **fields: Any) -> Obj:
     namespace = {} if kind == "Namespace" else {"namespace": project.namespace}
     metadata = {"name": name, **namespace, "labels": {PROJECT_LABEL: project.label}}
     return {"apiVersion": API_VERSIONS[kind], "kind": kind, "metadata": metadata, **fields}
+
+
+def pod_of(workload: Obj) -> Obj:
+    """Returns the pod spec of a Deployment or Job."""
+    spec: Obj = workload["spec"]["template"]["spec"]
+    return spec
 
 
 def to_yaml(documents: Iterable[Document]) -> str:

@@ -1,11 +1,17 @@
 """Converts a Compose project to Kubernetes manifests. No I/O."""
 
 from apimachinery import Obj
+from apimachinery.names import qualified_name
 from skiff.compose import containers, networking, supported_keys
 from skiff.compose.containers import compact
 from skiff.compose.documents import Document, new_object
 from skiff.compose.project import Project, object_name
-from skiff.compose.storage import PodStorage
+from skiff.compose.storage import IMAGE_VOLUMES_ANNOTATION, PodStorage, clear_tmpfs_on_restart
+
+#: The largest backoffLimit.
+UNLIMITED_RETRIES = 2**31 - 1
+#: For a service that others wait for, so that `up` ends.
+AWAITED_RETRIES = 6
 
 
 def convert(project: Project) -> list[Document]:
@@ -13,7 +19,6 @@ def convert(project: Project) -> list[Document]:
     supported_keys.check(project)
     documents = [Document(new_object(project, "Namespace", project.namespace), "Holds all objects of the project.")]
     for name in project.services:
-        _check_dependencies(project, name)
         if not project.services[name].get("build", {}).get("context", "/").startswith("/"):
             project.errors.append(f"services.{name}.build.context: only a local directory is supported; clone it first")
         spec = containers.pod_spec(project, name)
@@ -30,34 +35,44 @@ def convert(project: Project) -> list[Document]:
     return list(unique.values())
 
 
-def _check_dependencies(project: Project, name: str) -> None:
-    for other, dependency in project.dependencies(name).items():
-        if dependency["condition"] == "service_healthy" and not containers.readiness_probe(project.services[other]):
-            reason = "Kubernetes ignores an image's HEALTHCHECK"
-            project.errors.append(f"services.{name}.depends_on: {other} needs a healthcheck.test, since {reason}")
+def _annotations(project: Project, name: str) -> Obj:
+    annotations = {IMAGE_VOLUMES_ANNOTATION: "true" if project.knows_image(name) else "unknown"}
+    for section in ("labels", "annotations"):
+        for key, value in project.services[name].get(section, {}).items():
+            if qualified_name(key.lower()):
+                project.warnings.append(f"services.{name}.{section}: {key} is left out, as no valid annotation name")
+            else:
+                annotations[key] = value
+    return annotations
 
 
 def _workload(project: Project, name: str, pod: Obj) -> Document:
     service = project.services[name]
-    annotations = service.get("labels", {}) | service.get("annotations", {})
-    template = {"metadata": compact(labels=networking.selector(name), annotations=annotations), "spec": pod}
-    replicas = service.get("deploy", {}).get("replicas", service.get("scale", 1))
-    policy, _, retries = service.get("restart", "").partition(":")
-    if policy == "no" or project.must_complete(name):
+    labels = networking.selector(name) | networking.network_labels(project, name)
+    template = {"metadata": compact(labels=labels, annotations=_annotations(project, name)), "spec": pod}
+    replicas = project.replicas(name)
+    policy, retries = project.restart_policy(name)
+    if policy in ("no", "on-failure") or project.must_complete(name):
         kind = "Job"
         comment = f"The service {name}. A Job runs its container until it has completed."
-        pod["restartPolicy"] = "Never"
+        default = AWAITED_RETRIES if project.must_complete(name) else UNLIMITED_RETRIES
+        limit = (retries or default) if policy == "on-failure" else 0
+        # With Never, each retry leaves a pod with its log.
+        pod["restartPolicy"] = "OnFailure" if limit == UNLIMITED_RETRIES else "Never"
         counts = {} if replicas == 1 else {"completions": replicas, "parallelism": replicas}
-        spec = {**counts, "backoffLimit": int(retries or 6) if policy == "on-failure" else 0, "template": template}
+        spec = {**counts, "backoffLimit": limit, "podReplacementPolicy": "Failed", "template": template}
     else:
         kind = "Deployment"
         comment = f"The service {name}. A Deployment keeps it running. With Recreate, the old pod stops first."
         selector = {"matchLabels": networking.selector(name)}
         spec = {"replicas": replicas, "strategy": {"type": "Recreate"}, "selector": selector, "template": template}
+    clear_tmpfs_on_restart(project, name, pod)
     if "build" in service:
         comment += " `skiff compose up` builds its image."
     if "initContainers" in pod:
-        comment += " The init container copies the image's files into empty volumes, as Docker does."
+        comment += (
+            " As in Docker, a new volume gets the image's files and a tmpfs starts empty: init containers do that."
+        )
     if dependencies := ", ".join(project.dependencies(name)):
         comment += f" Kubernetes has no depends_on: `skiff compose up` applies this after {dependencies}."
     return Document(new_object(project, kind, object_name(name), spec=spec), comment, name)

@@ -8,10 +8,41 @@ from skiff.compose.containers import compact
 from skiff.compose.documents import SERVICE_LABEL, Document, new_object
 from skiff.compose.project import Project, object_name
 
+LOCALHOST = "127.0.0.1"
+#: Followed by the name of a network that the pod has joined.
+NETWORK_LABEL_PREFIX = "network.compose.skiff.dev/"
+#: Marks a pod whose networks are all `internal`.
+INTERNAL_LABEL = "skiff.dev/compose-internal"
+
 
 def selector(name: str) -> Obj:
     """Returns the labels of a service's pods."""
     return {SERVICE_LABEL: object_name(name)}
+
+
+def _is_internal(project: Project, name: str) -> bool:
+    networks = project.services[name].get("networks", ())
+    return bool(networks) and all(project.model.get("networks", {}).get(key, {}).get("internal") for key in networks)
+
+
+def network_labels(project: Project, name: str) -> Obj:
+    """Returns the labels by which NetworkPolicies know a pod's networks."""
+    keys = [NETWORK_LABEL_PREFIX + object_name(network) for network in project.services[name].get("networks", ())]
+    return dict.fromkeys([*keys, INTERNAL_LABEL] if _is_internal(project, name) else keys, "true")
+
+
+def published_ports(project: Project, name: str) -> list[Obj]:
+    """Returns the entries of a service's `ports` that have an effect."""
+    service = project.services[name]
+    if service.get("ports") and (service.get("network_mode") == "host" or _is_internal(project, name)):
+        project.warnings.append(f"services.{name}.ports is ignored on the host's or an internal network, as in Docker")
+        return []
+    return list(service.get("ports", ()))
+
+
+def host_port(port: Obj) -> int:
+    """Returns the number that a published port takes on the host, or 0 if the cluster chooses it."""
+    return _number(port) or (int(port["target"]) if is_bound_to_address(port) else 0)
 
 
 def is_bound_to_address(port: Obj) -> bool:
@@ -31,14 +62,51 @@ def _protocol(port: Obj) -> str | None:
 def container_ports(project: Project, name: str) -> list[Obj]:
     """Returns the container's ports. One that is bound to an address is a hostPort: Services use all addresses."""
     ports: dict[tuple[int, str | None], Obj] = {}
-    for port in project.services[name].get("ports", ()):
+    for port in sorted(
+        published_ports(project, name), key=lambda port: (not is_bound_to_address(port), not _number(port))
+    ):
         key = port["target"], _protocol(port)
         entry = ports.setdefault(key, compact(containerPort=port["target"], protocol=_protocol(port)))
         if is_bound_to_address(port):
             if "hostIP" in entry or port["host_ip"] == "::1":
                 project.errors.append(f"services.{name}.ports: {port['target']} can be bound to one address, not ::1")
-            entry |= {"hostIP": port["host_ip"], "hostPort": _number(port) or port["target"]}
+            entry |= {"hostIP": port["host_ip"], "hostPort": host_port(port)}
+        elif project.cluster.publishes_on_localhost and entry.get("hostPort") != _number(port):
+            # Server-side apply allows one entry for each containerPort, and replicas cannot share a hostPort.
+            if "hostIP" in entry or project.replicas(name) > 1:
+                number = _number(port) or port["target"]
+                project.warnings.append(
+                    f"services.{name}.ports: {number} responds on the node's address, not on localhost"
+                )
+            else:
+                entry |= {"hostIP": LOCALHOST, "hostPort": _number(port)}
     return list(ports.values())
+
+
+def assign_host_ports(pod: Obj, services: list[Obj]) -> None:
+    """Gives each hostPort without a number that of its node port, from the service's stored Services."""
+    node_ports = {
+        (port["targetPort"], port["protocol"]): port["nodePort"]
+        for service in services
+        if service["spec"]["type"] == "NodePort"
+        for port in service["spec"]["ports"]
+    }
+    for port in pod["containers"][0].get("ports", ()):
+        if port.get("hostPort") == 0:
+            port["hostPort"] = node_ports[port["containerPort"], port.get("protocol", "TCP")]
+
+
+def container_names(project: Project, name: str) -> list[str]:
+    """Returns the names that Docker gives to a service's containers."""
+    if explicit := project.services[name].get("container_name"):
+        return [explicit]
+    return [f"{project.model['name']}-{name}-{index + 1}" for index in range(project.replicas(name))]
+
+
+def unresolvable_container_names(project: Project, name: str) -> list[str]:
+    """Returns the container names that get no Service: those of replicas, and invalid ones."""
+    names = container_names(project, name)
+    return [each for each in names if len(names) > 1 or each != object_name(each) or not each[0].isalpha()]
 
 
 def _dns_names(project: Project, name: str) -> list[str]:
@@ -46,10 +114,12 @@ def _dns_names(project: Project, name: str) -> list[str]:
     aliases = [
         alias for network in service.get("networks", {}).values() for alias in (network or {}).get("aliases", ())
     ]
-    links = [link.partition(":") for other in project.services.values() for link in other.get("links", ())]
+    links = [link.partition(":") for other in project.all_services.values() for link in other.get("links", ())]
     others = [service.get("container_name"), service.get("hostname"), *aliases]
     others += [alias for target, _, alias in links if target == name]
-    return list(dict.fromkeys([name, *(other for other in others if other and other not in project.services)]))
+    if not unresolvable_container_names(project, name):
+        others += container_names(project, name)
+    return list(dict.fromkeys([name, *(other for other in others if other and other not in project.all_services)]))
 
 
 def _is_used_as_host(project: Project, host: str) -> bool:
@@ -74,13 +144,16 @@ def services(project: Project, name: str) -> Iterator[Document]:
             spec = {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": selector(name)}
             comment = f"The DNS name {label}. A headless Service resolves to the pod's address, so every port works."
             yield Document(new_object(project, "Service", label, spec=spec), comment, name)
-    ports = [port for port in project.services[name].get("ports", ()) if not is_bound_to_address(port)]
+    ports = [port for port in published_ports(project, name) if not is_bound_to_address(port)]
     if fixed := [port for port in ports if _number(port)]:
         spec = {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False, **_forwarding(name, fixed)}
+        spec["externalTrafficPolicy"] = "Local"  # keeps the client's address
         manifest = new_object(project, "Service", object_name(f"{name}-published"), spec=spec)
         yield Document(manifest, f"The published ports of {name}, for clients outside the cluster.", name)
     if free := [port for port in ports if not _number(port)]:
         spec = {"type": "NodePort", **_forwarding(name, free)}
+        if project.cluster.host_address:  # with several nodes, only the pod's would respond
+            spec["externalTrafficPolicy"] = "Local"
         manifest = new_object(project, "Service", object_name(f"{name}-node-ports"), spec=spec)
         yield Document(manifest, f"The published ports of {name} whose numbers the cluster chooses.", name)
 
@@ -91,19 +164,38 @@ def _forwarding(name: str, ports: list[Obj]) -> Obj:
         number = _number(port) or port["target"]
         title = f"{port.get('protocol', 'tcp')}-{number}"
         entries[title] = compact(name=title, port=number, targetPort=port["target"], protocol=_protocol(port))
-    return {"selector": selector(name), "ports": list(entries.values())}
+    # In Docker, a port responds whatever the health check says.
+    return {"publishNotReadyAddresses": True, "selector": selector(name), "ports": list(entries.values())}
+
+
+def _internal_policy(project: Project) -> Document:
+    system = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}
+    dns = {"to": [system], "ports": [{"port": 53, "protocol": protocol} for protocol in ("UDP", "TCP")]}
+    spec = {
+        "podSelector": {"matchLabels": {INTERNAL_LABEL: "true"}},
+        "policyTypes": ["Egress"],
+        "egress": [{"to": [{"podSelector": {}}]}, dns],
+    }
+    comment = "Services whose networks are all internal can connect only to the project, to DNS and to their node."
+    return Document(new_object(project, "NetworkPolicy", "networks.internal", spec=spec), comment)
 
 
 def network_policies(project: Project, name: str) -> Iterator[Document]:
-    """Yields a NetworkPolicy if some other service shares no network with this one."""
-    service = project.services[name]
-    networks = set(service.get("networks", ()))
-    peers = [other for other, definition in project.services.items() if networks & set(definition.get("networks", ()))]
-    if not peers or len(peers) == len(project.services):
+    """Yields NetworkPolicies if the service is on internal networks only, or some other shares no network with it."""
+    networks = set(project.services[name].get("networks", ()))
+    everything = project.all_services
+    peers = [other for other, definition in everything.items() if networks & set(definition.get("networks", ()))]
+    if _is_internal(project, name):
+        yield _internal_policy(project)
+    elif not peers or len(peers) == len(everything):
         return
-    rules: list[Obj] = [{"from": [{"podSelector": {"matchLabels": selector(peer)}} for peer in peers]}]
+    # One-off pods and those of other Compose files are known by their networks. Older pods lack those labels.
+    members = [{NETWORK_LABEL_PREFIX + object_name(network): "true"} for network in sorted(networks)]
+    rules: list[Obj] = [
+        {"from": [{"podSelector": {"matchLabels": each}} for each in (*map(selector, peers), *members)]}
+    ]
     # A policy does not apply to connections from the node, such as those to 127.0.0.1.
-    if ports := [port for port in service.get("ports", ()) if not port.get("host_ip", "").startswith("127.")]:
+    if ports := [port for port in published_ports(project, name) if not port.get("host_ip", "").startswith("127.")]:
         rules.append({"ports": [compact(port=port["target"], protocol=_protocol(port)) for port in ports]})
     spec = {"podSelector": {"matchLabels": selector(name)}, "ingress": rules}
     comment = f"Only services that share a network with {name} can connect to it, except at its published ports."

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -18,6 +19,47 @@ from skiff.errors import CommandError
 
 #: The limit of a Secret or ConfigMap.
 MAX_FILE_BYTES = 1 << 20
+_DEFAULT_FILES = "compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"
+
+
+@dataclass(frozen=True)
+class Selection:
+    """Docker Compose's global options, which select a project."""
+
+    files: Sequence[Path] = ()
+    project_name: str | None = None
+    profiles: Sequence[str] = ()
+    env_files: Sequence[Path] = ()
+
+    @property
+    def options(self) -> list[str]:
+        options = [f"--project-name={self.project_name}"] if self.project_name else []
+        for flag, values in (("file", self.files), ("profile", self.profiles), ("env-file", self.env_files)):
+            options += [f"--{flag}={value}" for value in values]
+        return options
+
+    @property
+    def directory(self) -> Path:
+        """The project directory, which has the first Compose file and `.env`."""
+        if self.files:
+            return self.files[0].absolute().parent
+        here = Path.cwd()
+        candidates = (path / name for path in (here, *here.parents) for name in _DEFAULT_FILES)
+        return next((file.parent for file in candidates if file.exists()), here)
+
+
+@dataclass
+class ClusterFacts:
+    """What the conversion needs to know about the cluster. The defaults are for `skiff compose convert`."""
+
+    #: Whether the manifests are converted again once the images have been read.
+    reads_images: bool = False
+    #: The address of `host-gateway`, if this host is the only node and has root.
+    host_address: str = ""
+    #: Whether published ports also get a hostPort on 127.0.0.1.
+    publishes_on_localhost: bool = False
+    #: Whether all kubelets know the restart rule RestartAllContainers.
+    restarts_all_containers: bool = True
 
 
 @dataclass
@@ -32,6 +74,16 @@ class Project:
     errors: list[str] = field(default_factory=list)
     #: Keys that have no effect, or another one than in Docker.
     warnings: list[str] = field(default_factory=list)
+    printed_warnings: set[str] = field(default_factory=set)
+    #: The file's services that no profile or argument has selected. None if they cannot be read.
+    inactive: dict[str, Obj] | None = field(default_factory=dict)
+    #: The variables from which secrets and configs take their content.
+    variables: dict[str, str] = field(default_factory=dict)
+    cluster: ClusterFacts = field(default_factory=ClusterFacts)
+    #: The items of `skiff image list`, by service. An image that could not be read is missing.
+    images: dict[str, Obj] = field(default_factory=dict)
+    #: The PVC of each anonymous volume, by service and path. With "", each pod has an emptyDir instead.
+    anonymous_claims: dict[tuple[str, str], str] = field(default_factory=dict)
 
     @property
     def namespace(self) -> str:
@@ -46,6 +98,32 @@ class Project:
     def services(self) -> dict[str, Obj]:
         return dict(self.model.get("services") or {})
 
+    @property
+    def all_services(self) -> dict[str, Obj]:
+        """Includes the inactive ones, so that a service's manifests do not depend on what is selected."""
+        return dict(sorted((self.services | (self.inactive or {})).items()))
+
+    def replicas(self, name: str) -> int:
+        service = self.services[name]
+        return int(service.get("deploy", {}).get("replicas", service.get("scale", 1)))
+
+    def restart_policy(self, name: str) -> tuple[str, int]:
+        """Returns a value of `restart`, or "" if there is none, and the maximum of retries, or 0."""
+        service = self.services[name]
+        if rule := service.get("deploy", {}).get("restart_policy"):
+            condition = rule.get("condition", "any")
+            return {"none": "no", "any": "always"}.get(condition, condition), rule.get("max_attempts", 0)
+        policy, _, retries = service.get("restart", "").partition(":")
+        return policy, int(retries) if retries.isdecimal() else 0
+
+    def knows_image(self, name: str) -> bool:
+        """Returns whether the configuration of a service's image was read. Older nodes list only its ID."""
+        return "config" in self.images.get(name, {})
+
+    def image_config(self, name: str) -> Obj:
+        """Returns the `config` of a service's image, with keys such as Volumes. Empty if it is unknown."""
+        return dict(self.images.get(name, {}).get("config", {}))
+
     def image(self, name: str) -> str:
         """Returns the image of a service."""
         return str(self.services[name].get("image") or f"skiff.local/{self.namespace}/{object_name(name)}")
@@ -57,7 +135,9 @@ class Project:
 
     def must_complete(self, name: str) -> bool:
         """Returns whether another service waits until this one has exited."""
-        conditions = [self.dependencies(other).get(name, {}).get("condition") for other in self.services]
+        conditions = [
+            other.get("depends_on", {}).get(name, {}).get("condition") for other in self.all_services.values()
+        ]
         return "service_completed_successfully" in conditions
 
     def start_order(self) -> list[str]:
@@ -98,21 +178,46 @@ def _compose_command() -> list[str]:
     )
 
 
-def load(options: Sequence[str]) -> Project:
-    """Loads the project that Docker Compose's global `options` select. Raises CommandError."""
-    command = [*_compose_command(), *options, "config", "--format=json"]
-    result = subprocesses.run(command, cwd=subprocesses.CURRENT_DIRECTORY, capture_output=True, text=True, check=False)
+def _config(options: Sequence[str], arguments: Sequence[str] = (), stdin: str = "") -> tuple[Obj, list[str]]:
+    """Returns the model and the warnings of `docker-compose config`. Raises CommandError."""
+    command = [*_compose_command(), *options, "config", "--format=json", *arguments]
+    result = subprocesses.run(
+        command, cwd=subprocesses.CURRENT_DIRECTORY, input=stdin, capture_output=True, text=True, check=False
+    )
     messages = [re.sub(r'^time=.* msg="(.*)"$', r"\1", line).replace('\\"', '"') for line in result.stderr.splitlines()]
     if result.returncode:
         raise CommandError("cannot read the Compose file: " + "\n".join(messages))
-    project = Project(_unescape(json.loads(result.stdout)), warnings=messages)
+    return _unescape(json.loads(result.stdout)), messages
+
+
+def load(selection: Selection, services: Sequence[str] = (), dependencies: bool = True) -> Project:
+    """Loads a project, or only `services` and their dependencies. Raises CommandError."""
+    model, messages = _config(selection.options, services)
+    if services and not dependencies:
+        model["services"] = {name: model["services"][name] for name in services}
+    project = Project(model, warnings=messages, inactive=None, variables=_variables(selection, model))
+    with suppress(CommandError):  # an inactive service may lack its env_file
+        everything = _config([*selection.options, "--profile=*"])[0].get("services") or {}
+        project.inactive = {name: service for name, service in everything.items() if name not in project.services}
     for section in ("secrets", "configs"):
         for name in {use["source"] for service in project.services.values() for use in service.get(section, ())}:
             try:
-                project.contents[section, name] = _content(project.model[section][name])
+                project.contents[section, name] = _content(project.model[section][name], project.variables)
             except (OSError, ValueError) as error:
                 project.errors.append(f"{section}.{name}: {error}")
     return project
+
+
+def _variables(selection: Selection, model: Obj) -> dict[str, str]:
+    """Has Docker Compose look up the variables of secrets and configs, which may be in `.env`. Omits unset ones."""
+    definitions = [entry for section in ("secrets", "configs") for entry in model.get(section, {}).values()]
+    names = {entry["environment"] for entry in definitions if entry.get("environment")}
+    if not names:
+        return {}
+    query = {"services": {"query": {"image": "query", "environment": sorted(names)}}}
+    options = Selection([Path("-")], "query", env_files=selection.env_files).options
+    result, _ = _config([*options, f"--project-directory={selection.directory}"], stdin=json.dumps(query))
+    return {name: value for name, value in result["services"]["query"]["environment"].items() if value is not None}
 
 
 def _unescape(value: Any) -> Any:
@@ -123,11 +228,11 @@ def _unescape(value: Any) -> Any:
     return value.replace("$$", "$") if isinstance(value, str) else value
 
 
-def _content(definition: Obj) -> bytes:
+def _content(definition: Obj, variables: dict[str, str]) -> bytes:
     if variable := definition.get("environment"):
-        if variable not in os.environ:
-            raise ValueError(f"the environment variable {variable} is not exported")
-        return os.fsencode(os.environ[variable])
+        if variable not in variables:
+            raise ValueError(f"the environment variable {variable} is not set")
+        return os.fsencode(variables[variable])
     if "file" not in definition:
         return str(definition.get("content", "")).encode()
     with Path(definition["file"]).open("rb") as file:

@@ -14,6 +14,36 @@ from skiff.compose.project import Project, object_name
 #: Compose has no sizes, and the class `standard` does not enforce them.
 VOLUME_SIZE = "1Gi"
 FILL_CONTAINER = "fill-new-volumes"
+#: On a PVC: the volume's key in the Compose file, or SERVICE:PATH if it is anonymous.
+VOLUME_ANNOTATION = "skiff.dev/compose-volume"
+#: On a pod: "true" if each VOLUME of its image has a mount, "unknown" if the image was not read. Older pods lack it.
+IMAGE_VOLUMES_ANNOTATION = "skiff.dev/compose-image-volumes"
+#: `resolve ROOT PATH` sets $path to PATH without symlinks. The kernel would follow an absolute one out of ROOT.
+RESOLVE_FUNCTION = """\
+resolve() {
+  rest=$2/ path= links=
+  while [ -n "$rest" ]; do
+    test ${#links} -lt 40
+    part=${rest%%/*} rest=${rest#*/}
+    if [ "$part" = .. ]; then
+      path=${path%/*}
+    elif link=`readlink "$1$path/$part"`; then
+      rest=$link/$rest links=x$links
+      case $link in /*) path= ;; esac
+    elif [ "${part:-.}" != . ]; then
+      path=$path/$part
+    fi
+  done
+}
+"""
+_FILL_FUNCTION = """\
+fill() {
+  resolve image "$1"
+  if [ -d "image$path" ] && ! ls -A "volumes/$2" | grep -q .; then
+    cp -a "image$path/." "volumes/$2"
+  fi
+}
+"""
 
 
 def _definition(project: Project, mount: Obj) -> Obj:
@@ -26,19 +56,54 @@ def _explicit_name(project: Project, mount: Obj) -> str:
     return "" if name == f"{project.model['name']}_{mount.get('source')}" else name
 
 
-def _claim_name(project: Project, service: str, mount: Obj) -> str:
-    """Returns the name of the PVC for a volume that is not external."""
-    return object_name(_explicit_name(project, mount) or mount.get("source") or f"{service}{mount['target']}")
+def claim_name(project: Project, service: str, mount: Obj) -> str:
+    """Returns the name of the PVC for a volume that is not external, or "" if the volume is an emptyDir."""
+    if mount.get("source"):
+        return object_name(_explicit_name(project, mount) or mount["source"])
+    return project.anonymous_claims.get((service, mount["target"]), object_name(f"{service}{mount['target']}"))
+
+
+def clean_path(path: str) -> str:
+    """Returns a path in a container in its absolute, shortest form."""
+    return posixpath.normpath("/" + path.lstrip("/"))
 
 
 def declared_claims(project: Project) -> set[str]:
-    """Returns the names of the PVCs of the enabled services, without external ones."""
+    """Returns the names of the PVCs of the enabled services' named volumes, without external ones."""
     return {
-        _claim_name(project, name, mount)
+        claim_name(project, name, mount)
         for name, service in project.services.items()
         for mount in service.get("volumes", ())
-        if mount["type"] == "volume" and not _definition(project, mount).get("external")
+        if mount["type"] == "volume" and mount.get("source") and not _definition(project, mount).get("external")
     }
+
+
+def has_image_volumes(pod: Obj) -> bool:
+    """Returns whether a pod or template is known to have a mount for each VOLUME of its image."""
+    return bool(pod["metadata"].get("annotations", {}).get(IMAGE_VOLUMES_ANNOTATION) == "true")
+
+
+def toolbox_container(name: str, script: str, mounts: list[Obj]) -> Obj:
+    """Returns a container that runs a shell script. A service's own image may have no shell."""
+    container = {"name": name, "image": TOOLBOX_IMAGE, "imagePullPolicy": "IfNotPresent"}
+    return {**container, "command": ["sh", "-ec", script], "volumeMounts": mounts}
+
+
+def clear_tmpfs_on_restart(project: Project, name: str, pod: Obj) -> None:
+    """Has an init container empty each tmpfs whenever the container restarts. An emptyDir lasts as long as its pod."""
+    volumes = [volume["name"] for volume in pod.get("volumes", ()) if volume.get("emptyDir", {}).get("medium")]
+    policy = pod.get("restartPolicy", "Always")
+    if not volumes or policy == "Never":
+        return
+    if not project.cluster.restarts_all_containers:
+        project.warnings.append(f"services.{name}.tmpfs: on this cluster, files survive a crash; remove them at start")
+        return
+    mounts = [{"name": volume, "mountPath": f"/tmpfs/{volume}"} for volume in volumes]
+    clear = toolbox_container("clear-tmpfs", "find /tmpfs -mindepth 2 -maxdepth 2 -exec rm -rf {} +", mounts)
+    pod.setdefault("initContainers", []).append(clear)
+    operators = ("NotIn", "In") if policy == "Always" else ("NotIn",)
+    rules = [{"action": "RestartAllContainers", "exitCodes": {"operator": each, "values": [0]}} for each in operators]
+    pod["containers"][0] |= {"restartPolicy": policy, "restartPolicyRules": rules}
 
 
 class PodStorage:
@@ -98,15 +163,18 @@ class PodStorage:
         if definition.get("external"):
             claim = object_name(definition["name"])
             self._project.warnings.append(f"volumes.{source}.external: the PVC {claim} must exist in the namespace")
-        else:
-            claim = _claim_name(self._project, self._name, mount)
+        elif claim := claim_name(self._project, self._name, mount):
             if _explicit_name(self._project, mount):
                 self._project.warnings.append(f"volumes.{source}.name: other projects cannot share the PVC {claim}")
             spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": VOLUME_SIZE}}}
             origin = f"The volume {source}" if source else f"The anonymous volume of {self._name} at {mount['target']}"
             manifest = new_object(self._project, "PersistentVolumeClaim", claim, spec=spec)
+            manifest["metadata"]["annotations"] = {VOLUME_ANNOTATION: source or f"{self._name}:{mount['target']}"}
             self.documents.append(Document(manifest, f"{origin}. Its data stays until this claim is deleted."))
-        volume = self._volume(claim, {"persistentVolumeClaim": {"claimName": claim}})
+        if claim:
+            volume = self._volume(claim, {"persistentVolumeClaim": {"claimName": claim}})
+        else:
+            volume = self._volume(f"anonymous-{len(self._spec.get('volumes', ()))}", {"emptyDir": {}})
         options = mount.get("volume", {})
         self._mount(volume, mount["target"], readOnly=mount.get("read_only"), subPath=options.get("subpath"))
         if not options.get("nocopy") and not options.get("subpath"):
@@ -143,15 +211,12 @@ class PodStorage:
         self._mount(volume, target, subPath=key, readOnly=True)
 
     def _add_fill_container(self) -> None:
-        """Copies the image's files and owner into each empty volume, as Docker does. The image may have no shell."""
+        """Copies the image's files and owner into each empty volume, as Docker does."""
         container = self._spec["containers"][0]
         source = {"reference": container["image"], "pullPolicy": container["imagePullPolicy"]}
         mounts = [{"name": self._volume("image", {"image": source}), "mountPath": "/image"}]
-        script = ""
+        script = RESOLVE_FUNCTION + _FILL_FUNCTION
         for volume, target in self._filled.items():
             mounts.append({"name": volume, "mountPath": f"/volumes/{volume}"})
-            files = shlex.quote(f"/image{target}")
-            script += f"if [ -d {files} ] && ! ls -A /volumes/{volume} | grep -q .; then\n"
-            script += f"  cp -a {files}/. /volumes/{volume}\nfi\n"
-        fill = {"name": FILL_CONTAINER, "image": TOOLBOX_IMAGE, "imagePullPolicy": "IfNotPresent"}
-        self._spec["initContainers"] = [{**fill, "command": ["sh", "-ec", script], "volumeMounts": mounts}]
+            script += f"fill {shlex.quote(target)} {volume}\n"
+        self._spec["initContainers"] = [toolbox_container(FILL_CONTAINER, script, mounts)]

@@ -25,10 +25,10 @@ _SERVICE = _keys(
     "depends_on restart profiles labels annotations privileged read_only cap_add cap_drop sysctls init tty stdin_open "
     "stop_grace_period tmpfs shm_size cpus mem_limit mem_reservation scale extra_hosts dns_search attach",
     build=_keys(
-        "context dockerfile dockerfile_inline args target labels no_cache pull additional_contexts",
+        "context dockerfile dockerfile_inline args target labels no_cache pull additional_contexts tags",
         secrets=_keys("source target"),
         network=("host", "default"),
-        **dict.fromkeys(("cache_from", "cache_to", "tags"), _NO_EFFECT),
+        **dict.fromkeys(("cache_from", "cache_to"), _NO_EFFECT),
     ),
     ports=_keys("target published host_ip protocol mode name app_protocol"),
     volumes=_keys(
@@ -46,16 +46,22 @@ _SERVICE = _keys(
         "replicas",
         mode=("replicated",),
         resources=_keys("", limits=_RESOURCES, reservations=_RESOURCES),
-        restart_policy=Ignored("`restart` applies"),
+        restart_policy=_keys("condition max_attempts", delay=_NO_EFFECT, window=_NO_EFFECT),
         **dict.fromkeys(("labels", "placement", "update_config", "rollback_config"), _NO_EFFECT),
     ),
     develop=_keys(
-        "", watch=_keys("path target ignore include initial_sync", action=("rebuild", "sync", "sync+restart"))
+        "",
+        watch=_keys(
+            "path target ignore include initial_sync",
+            action=("rebuild", "restart", "sync", "sync+restart", "sync+exec"),
+            exec=_keys("command"),
+        ),
     ),
+    network_mode=("host",),
     platform=("linux/amd64", "linux/arm64"),
     pull_policy=("always", "never", "missing", "if_not_present", "build"),
     security_opt=("no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"),
-    logging=Ignored("use `kubectl logs`"),
+    logging=Ignored("use `skiff compose logs`"),
     ulimits=Ignored("the node's limits apply"),
     stop_signal=Ignored("the image's STOPSIGNAL or SIGTERM is sent"),
     dns=Ignored("the cluster's DNS server resolves all names"),
@@ -65,13 +71,15 @@ _PROJECT = _keys(
     services={"*": _SERVICE},
     volumes={"*": _keys("name external", driver=("local",), labels=_NO_EFFECT)},
     networks={
-        "*": _keys("name attachable", driver=("bridge",), ipam=Ignored("the pod CIDR applies"), labels=_NO_EFFECT)
+        "*": _keys(
+            "name attachable internal", driver=("bridge",), ipam=Ignored("the pod CIDR applies"), labels=_NO_EFFECT
+        )
     },
     secrets={"*": _keys("name file environment")},
     configs={"*": _keys("name file environment content")},
 )
 _REASONS = {
-    "network_mode": "each service has its own network namespace; publish ports instead",
+    "network_mode": "only `host` is supported; use `networks` and `ports` instead",
     "ipv4_address": "pods get changing addresses; use the service's name",
     "volumes_from": "mount the same named volumes instead",
     "external": "only volumes can be external",

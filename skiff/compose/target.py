@@ -11,14 +11,15 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base import subprocesses
 from component_base.suggested_commands import shell_command
+from contracts.node_features import RESTART_ALL
 from skiff.compose import networking
-from skiff.compose.project import Project
+from skiff.compose.project import ClusterFacts, Project
 from skiff.container_cluster import contexts
 from skiff.ctl.session import GlobalFlags, load_merged_kubeconfig
 from skiff.errors import CommandError
 from skiff.node.host.local_node import is_this_host
 from skiff.rootless import init, lifecycle, namespaces, prerequisites
-from skiff.rootless.directory import NodeDirectory, from_kubeconfig, user_directory
+from skiff.rootless.directory import NodeDirectory, compose_node, from_kubeconfig
 
 POLL_SECONDS = 0.1
 
@@ -54,7 +55,7 @@ def select(state_dir: Path | None) -> Target:
         return Target(None, context)
     if os.environ.get("KUBECONFIG"):
         raise CommandError("$KUBECONFIG has no current context; unset it, or pass --state-dir for a rootless cluster")
-    return Target(NodeDirectory(user_directory("XDG_STATE_HOME", ".local/state") / "compose"))
+    return Target(compose_node())
 
 
 def ensure_running(target: Target, report: Callable[[str], None]) -> None:
@@ -78,6 +79,28 @@ def ensure_running(target: Target, report: Callable[[str], None]) -> None:
                 raise CommandError(errors.read().strip().removeprefix("skiff: ") or "the cluster has exited")
     suggestion = shell_command("skiff down", f"--state-dir={node.path}")
     report(f"it keeps running until `{suggestion}`")
+    report(f"for kubectl and skiffctl, run `{node.export_command}`")
+
+
+def is_local(target: Target, nodes: list[Obj]) -> bool:
+    """Returns whether this host is a node of the cluster."""
+    return bool(target.rootless) or any(map(is_this_host, nodes))
+
+
+def node_addresses(nodes: list[Obj]) -> list[str]:
+    entries = [entry for node in nodes for entry in node["status"].get("addresses", ())]
+    return [entry["address"] for entry in entries if entry["type"] == "InternalIP"]
+
+
+def facts(target: Target, nodes: list[Obj]) -> ClusterFacts:
+    """Returns what the conversion can use on this cluster."""
+    is_root_host = not target.rootless and len(nodes) == 1 and is_this_host(nodes[0])
+    return ClusterFacts(
+        reads_images=True,
+        host_address=node_addresses(nodes)[0] if is_root_host else "",
+        publishes_on_localhost=is_root_host,
+        restarts_all_containers=all(RESTART_ALL in node["status"].get("declaredFeatures", ()) for node in nodes),
+    )
 
 
 def check(project: Project, target: Target, nodes: list[Obj]) -> None:
@@ -86,20 +109,27 @@ def check(project: Project, target: Target, nodes: list[Obj]) -> None:
         raise CommandError("this cluster's nodes are simulated; use `skiff dev --containers`, or pass --state-dir")
     if not target.rootless and _current_context() != target.context:  # `skiff image` would follow it
         raise CommandError(f"the current context is no longer {target.context}")
-    is_local = bool(target.rootless) or any(map(is_this_host, nodes))
-    is_only_node = is_local and len(nodes) == 1
+    is_node = is_local(target, nodes)
+    is_only_node = is_node and len(nodes) == 1
     for name, service in project.services.items():
-        if "build" in service and not (is_local or contexts.current_cluster()):
+        if "build" in service and not (is_node or contexts.current_cluster()):
             project.errors.append(f"services.{name}.build: this host is no node of the cluster; push an image instead")
-        if {"build", "image"} <= service.keys() and is_local and not is_only_node:
+        if {"build", "image"} <= service.keys() and is_node and not is_only_node:
             project.errors.append(f"services.{name}.image: other nodes would keep an old build of this name; omit it")
-        for port in service.get("ports", ()):
+        if service.get("network_mode") == "host" and not project.cluster.host_address:
+            reason = "this host must be the only node, and not a rootless one"
+            project.errors.append(f"services.{name}.network_mode: {reason}; publish `ports` instead")
+        for port in networking.published_ports(project, name):
             address = port.get("host_ip", "127.0.0.1")
             if target.rootless and address != "127.0.0.1":
                 project.warnings.append(f"services.{name}.ports: a rootless cluster uses 127.0.0.1, not {address}")
             elif networking.is_bound_to_address(port) and not is_only_node:
                 hint = "use `expose` and `kubectl port-forward`"
                 project.errors.append(f"services.{name}.ports: {address} needs this host to be the only node; {hint}")
+            elif not is_only_node:
+                project.warnings.append(
+                    "ports respond on localhost only if this host is the only node; use the URLs below"
+                )
     for name, mount in project.bind_mounts():
         source = mount["source"]
         if not is_only_node:

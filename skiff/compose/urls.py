@@ -10,7 +10,7 @@ from component_base.hosts import join_host_port
 from component_base.suggested_commands import shell_command
 from kubeclient.rest import RestClient
 from skiff.compose.documents import SERVICE_LABEL, Document
-from skiff.compose.target import Target
+from skiff.compose.target import Target, node_addresses
 
 WAIT_SECONDS = 30.0
 POLL_SECONDS = 0.3
@@ -36,6 +36,13 @@ class Endpoint:
     def target_port(self) -> int:
         return int(self.port.get("targetPort") or self.port["containerPort"])
 
+    @property
+    def requested_port(self) -> int:
+        """The number that the Compose file asks for, or 0."""
+        if self.document.manifest["spec"].get("type") == "NodePort":
+            return 0
+        return int(self.port.get("hostPort") or self.port["port"])
+
     def describe(self) -> str:
         if self.address is None:
             command = shell_command("kubectl describe", self.document.kind.lower(), self.document.name)
@@ -45,15 +52,32 @@ class Endpoint:
         return f"{scheme}://{join_host_port(*self.address)}{remark}"
 
 
-async def find(client: RestClient, target: Target, documents: Sequence[Document], nodes: list[Obj]) -> list[Endpoint]:
-    """Returns all published ports, once they accept connections or WAIT_SECONDS have passed."""
+def _endpoints(documents: Sequence[Document]) -> list[Endpoint]:
     endpoints = []
     for document in documents:
         spec = document.manifest.get("spec", {})
         endpoints += [Endpoint(document, port) for port in spec.get("ports", ())]
         if "template" in spec:
             ports = spec["template"]["spec"]["containers"][0].get("ports", ())
-            endpoints += [Endpoint(document, port) for port in ports if "hostPort" in port]
+            endpoints += [Endpoint(document, port) for port in ports if port.get("hostPort")]
+    return endpoints
+
+
+async def mappings(
+    client: RestClient, target: Target, documents: Sequence[Document], nodes: list[Obj]
+) -> dict[str, list[str]]:
+    """Returns each service's published ports in Docker's form, such as 127.0.0.1:8000->80/tcp."""
+    found: dict[str, list[str]] = {}
+    for endpoint in _endpoints(documents):
+        if address := await _address(client, target, endpoint, nodes):
+            mapping = f"{join_host_port(*address)}->{endpoint.target_port}/{endpoint.protocol}"
+            found.setdefault(endpoint.document.service, []).append(mapping)
+    return found
+
+
+async def find(client: RestClient, target: Target, documents: Sequence[Document], nodes: list[Obj]) -> list[Endpoint]:
+    """Returns all published ports, once they accept connections or WAIT_SECONDS have passed."""
+    endpoints = _endpoints(documents)
 
     async def resolve(endpoint: Endpoint) -> None:
         while True:
@@ -77,8 +101,7 @@ async def _address(client: RestClient, target: Target, endpoint: Endpoint, nodes
         backends = [service["spec"]["clusterIP"]]
         if service["spec"]["type"] == "NodePort":
             number = port["nodePort"]
-            entries = [entry for node in nodes for entry in node["status"].get("addresses", ())]
-            hosts = [entry["address"] for entry in entries if entry["type"] == "InternalIP"]
+            hosts = node_addresses(nodes)
         else:
             number = port["port"]
             entries = service["status"].get("loadBalancer", {}).get("ingress", [])

@@ -1,73 +1,127 @@
 """Notices changes of a Compose project's files, by polling, which also works on shared and network directories."""
 
 import os
-import time
+import stat
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from fnmatch import fnmatch
 from pathlib import Path
+from typing import NamedTuple
 
-from skiff.compose.project import Project
+from apimachinery import Obj
+from cri_shim.images.dockerfile.ignore_rules import IgnoreRules
+from skiff.compose.project import Project, Selection
+from skiff.errors import CommandError
 
-POLL_SECONDS = 0.5
-_SKIPPED = (".git", ".hg", ".venv", "node_modules", "__pycache__", "*.swp", "*~")
+_SKIPPED = ["**/.git", "**/.hg", "**/.venv", "**/node_modules", "**/__pycache__", "**/*.sw[px]", "**/*~"]
 _PROJECT_FILES = ("*compose*.y*ml", "*.env", ".env*")
-#: The modification time, size and mode of each file.
-FileStates = dict[Path, tuple[int, int, int]]
 
 
-def scan(project: Project, files: Sequence[Path]) -> FileStates:
-    """Returns the state of all watched files. `files` are those named on the command line."""
+class Rule(NamedTuple):
+    """What a file's change causes. Without a service, the whole project is applied again."""
+
+    service: str = ""
+    #: An action of `develop.watch`.
+    action: str = "rebuild"
+    #: For the sync actions: the watched file or directory, and its path in the container.
+    source: Path = Path()
+    target: str = ""
+    #: For sync+exec.
+    command: tuple[str, ...] = ()
+    initial_sync: bool = False
+
+
+Change = tuple[Rule, Path]
+#: The modification time, size and mode of each watched file.
+FileStates = dict[Change, tuple[int, int, int]]
+
+
+def scan(project: Project, selection: Selection) -> FileStates:
+    """Returns the state of all watched files and directories."""
     states = {}
-    for path in (*files, *_project_files(project, files), *_source_files(project)):
+    for rule, path in (*((Rule(), path) for path in _project_files(project, selection)), *_source_files(project)):
         with suppress(OSError):
-            info = path.stat()
-            states[path] = info.st_mtime_ns, info.st_size, info.st_mode
+            info = path.lstat() if rule.target else path.stat()
+            # A directory's time also changes with its ignored files.
+            states[rule, path] = (
+                (0, 0, 0) if stat.S_ISDIR(info.st_mode) else (info.st_mtime_ns, info.st_size, info.st_mode)
+            )
     return states
 
 
-def wait_for_change(project: Project, files: Sequence[Path], before: FileStates) -> Path:
-    """Waits until the files differ from `before` and have stopped changing. Returns one that has changed."""
-    previous = before
-    while (current := scan(project, files)) == before or current != previous:
-        previous = current
-        time.sleep(POLL_SECONDS)
-    return min(current.items() ^ before.items())[0]
+def changes(before: FileStates, after: FileStates) -> set[Change]:
+    """Returns the files that were added, changed or removed."""
+    return {change for change, _ in before.items() ^ after.items()}
 
 
-def _project_files(project: Project, files: Sequence[Path]) -> Iterator[Path]:
-    here = Path.cwd()
-    nearest = next((path for path in (here, *here.parents) if any(path.glob(_PROJECT_FILES[0]))), here)
-    for directory in {nearest, *(file.parent for file in files)}:
+def _project_files(project: Project, selection: Selection) -> Iterator[Path]:
+    files = *selection.files, *selection.env_files
+    yield from files
+    for directory in {selection.directory, *(file.parent for file in files)}:
         for pattern in _PROJECT_FILES:
             yield from directory.glob(pattern)
     for section in ("secrets", "configs"):
         yield from (Path(entry["file"]) for entry in project.model.get(section, {}).values() if "file" in entry)
 
 
-def _source_files(project: Project) -> Iterator[Path]:
-    # Containers see these at once, and their own writes would cause endless rebuilds.
-    mounted = [Path(mount["source"]) for _, mount in project.bind_mounts() if not mount.get("read_only")]
-    for service in project.services.values():
-        if build := service.get("build"):
-            yield Path(build["context"], build.get("dockerfile", "Dockerfile"))
-            rules = service.get("develop", {}).get("watch", ())
-            for rule in rules:
-                yield from _walk(Path(rule["path"]), rule.get("ignore", ()), ())
-            if not rules:
-                yield from _walk(Path(build["context"]), (), mounted)
+def _rule(service: str, entry: Obj) -> Rule:
+    target = entry.get("target", "") if entry["action"].startswith("sync") else ""
+    command = tuple(entry.get("exec", {}).get("command") or ())
+    return Rule(service, entry["action"], Path(entry["path"]), target, command, bool(entry.get("initial_sync")))
 
 
-def _walk(root: Path, ignored: Sequence[str], excluded: Sequence[Path]) -> Iterator[Path]:
-    patterns = [pattern.strip("/").removeprefix("./") for pattern in (*_SKIPPED, *ignored)]
+def _source_files(project: Project) -> Iterator[Change]:
+    for name in project.services:
+        try:
+            yield from _service_files(project, name)
+        except (OSError, ValueError) as error:
+            raise CommandError(f"cannot watch the files of {name}: {error}") from error
 
-    def is_watched(path: Path) -> bool:
-        names = path.name, os.path.relpath(path, root)
-        return path not in excluded and not any(fnmatch(name, pattern) for name in names for pattern in patterns)
 
+def _service_files(project: Project, name: str) -> Iterator[Change]:
+    service = project.services[name]
+    entries = service.get("develop", {}).get("watch", ())
+    filters = []
+    if build := service.get("build"):
+        context = Path(build["context"])
+        dockerfile = context / build.get("dockerfile", "Dockerfile")
+        filters.append((context, IgnoreRules.load(context, dockerfile)))
+        yield from ((Rule(name), path) for path in (dockerfile, context / ".dockerignore"))
+        if not entries:
+            # Containers see these at once, and their own writes would cause endless rebuilds.
+            writable = [Path(mount["source"]) for _, mount in project.bind_mounts() if not mount.get("read_only")]
+            yield from ((Rule(name), path) for path in _walk(context, [*filters, (context, _rules({}))], writable))
+    # A sync into a bind mount would overwrite its own source.
+    mounted = [Path(mount["source"]) for owner, mount in project.bind_mounts() if owner == name]
+    for entry in entries:
+        rule = _rule(name, entry)
+        if any(map(rule.source.is_relative_to, mounted)):
+            rule = rule._replace(target="")
+        paths = _walk(rule.source, [*filters, (rule.source, _rules(entry))], mounted if rule.target else ())
+        yield from ((rule, path) for path in paths)
+
+
+def _rules(entry: Obj) -> IgnoreRules:
+    """Returns the rules for `include` and `ignore` of an entry of `develop.watch`."""
+    included = ["**", *(f"!{pattern}" for pattern in entry["include"])] if entry.get("include") else []
+    return IgnoreRules("\n".join([*included, *_SKIPPED, *entry.get("ignore", ())]))
+
+
+def _walk(root: Path, filters: Sequence[tuple[Path, IgnoreRules]], excluded: Sequence[Path]) -> Iterator[Path]:
+    """Yields the paths below `root` that no filter ignores. Each filter has the directory to which its rules refer."""
     if root.is_file():
         yield root
     elif root not in excluded:
+        prefixes = [(os.path.join(base, ""), rules) for base, rules in filters]
         for directory, subdirectories, names in os.walk(root):
-            subdirectories[:] = [name for name in subdirectories if is_watched(Path(directory, name))]
-            yield from filter(is_watched, (Path(directory, name) for name in names))
+            searched = set()
+            for name in (*names, *subdirectories):
+                path = os.path.join(directory, name)
+                relative = [(path.removeprefix(prefix), rules) for prefix, rules in prefixes if path.startswith(prefix)]
+                ignoring = [(each, rules) for each, rules in relative if rules.ignores(each)]
+                if Path(path) in excluded:
+                    continue
+                if not ignoring:
+                    yield Path(path)
+                if all(rules.may_have_exceptions_in(each) for each, rules in ignoring):
+                    searched.add(name)
+            subdirectories[:] = searched.intersection(subdirectories)

@@ -137,9 +137,11 @@ class Session:
                 return KubeConfig(flags.server.rstrip("/"))
             if os.environ.get("KUBERNETES_SERVICE_HOST"):
                 return KubeConfig.in_cluster()
+            from skiff.rootless.directory import compose_node_hint
+
             searched = ", ".join(map(str, kubeconfig_paths(flags)))
             hint = "set $KUBECONFIG or use --kubeconfig; `skiff dev` starts a temporary cluster"
-            raise KubeConfigError(f"there is no kubeconfig at {searched}; {hint}")
+            raise KubeConfigError(f"there is no kubeconfig at {searched}; {hint}{compose_node_hint()}")
         path = kubeconfig_paths(flags)[0]
         if flags.cluster or flags.user:
             name = flags.context or document.get("current-context") or ""

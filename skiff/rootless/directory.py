@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 
 from component_base.durability import atomic_write
+from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
 from skiff.node.config.rootless import INSIDE_VARIABLE
 
@@ -58,6 +59,11 @@ class NodeDirectory:
     @property
     def kubeconfig(self) -> Path:
         return self.path / "kubeconfig"
+
+    @property
+    def export_command(self) -> str:
+        """The shell command after which kubectl, skiffctl and skiff use this node."""
+        return shell_command("export", f"KUBECONFIG={self.kubeconfig}")
 
     @property
     def state(self) -> Path:
@@ -111,6 +117,17 @@ def user_cache() -> Path:
 def temporary_nodes() -> Path:
     """Returns the parent of the numbered directories of temporary clusters, resolved as a --state-dir is."""
     return (user_cache() / "rootless").resolve()
+
+
+def compose_node() -> NodeDirectory:
+    """Returns the node that `skiff compose up` starts for a user without a context. It may not exist."""
+    return NodeDirectory(user_directory("XDG_STATE_HOME", ".local/state") / "compose")
+
+
+def compose_node_hint() -> str:
+    """Returns a clause for an error about a missing cluster, which names `compose_node` if that exists."""
+    node = compose_node()
+    return f"; for the cluster of `skiff compose up`, run `{node.export_command}`" if node.exists() else ""
 
 
 def from_kubeconfig() -> NodeDirectory | None:

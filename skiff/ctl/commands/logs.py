@@ -1,6 +1,7 @@
 """`logs`: prints the output of one or several containers, once or continuously."""
 
 import asyncio
+from collections.abc import AsyncIterable
 from typing import Any
 
 import click
@@ -107,20 +108,25 @@ def _parameters(options: Obj) -> dict[str, str]:
     return parameters | {name: str(value) for name, value in optional.items() if value}
 
 
+async def print_log(chunks: AsyncIterable[bytes], prefix: bytes) -> None:
+    """Prints a log as it arrives. With a prefix, prints whole lines, so that several logs can share the output."""
+    rest = b""
+    async for chunk in chunks:
+        if not prefix:
+            click.echo(chunk, nl=False)
+            continue
+        *complete_lines, rest = (rest + chunk).split(b"\n")
+        click.echo(b"".join(prefix + line + b"\n" for line in complete_lines), nl=False)
+    if rest:
+        click.echo(prefix + rest)
+
+
 async def _stream_log(session: Session, source: tuple[str, str, str], parameters: dict[str, str], options: Obj) -> None:
     namespace, pod, container = source
     path = f"/api/v1/namespaces/{namespace}/pods/{pod}/log"
     prefix = f"[pod/{pod}/{container}] ".encode() if options["prefix"] or options["all_pods"] else b""
-    rest = b""
     try:
-        async for chunk in session.client.stream(path, {"container": container, **parameters}):
-            if not prefix:
-                click.echo(chunk, nl=False)
-                continue
-            *complete_lines, rest = (rest + chunk).split(b"\n")
-            click.echo(b"".join(prefix + line + b"\n" for line in complete_lines), nl=False)
-        if rest:
-            click.echo(prefix + rest)
+        await print_log(session.client.stream(path, {"container": container, **parameters}), prefix)
     except StatusError as error:
         if not options["ignore_errors"]:
             raise

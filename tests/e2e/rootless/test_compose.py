@@ -1,5 +1,6 @@
 """`skiff compose` with real containers, on a rootless cluster and on root's."""
 
+import re
 import shutil
 import subprocess
 from dataclasses import replace
@@ -76,9 +77,9 @@ def check_features(user: User, address: str) -> None:
     connect = "skiffctl -n features exec deploy/{} -- nc -w 3 private 81".format
     user.sh(connect("private"))
     assert "bad address" not in user.sh(connect("web"), fails=True)
-    assert "starting" not in user.sh(up("first"))
-    assert user.sh(up("second")).count("starting") == 1
-    assert user.sh(f"{CURL} {address}:8100").split()[:3] == ["prepared", "seeded", "second"]
+    assert re.findall(r"starting (\w+)", user.sh(up("first"))) == ["setup"]
+    assert re.findall(r"starting (\w+)", user.sh(up("second"))) == ["setup", "web"]
+    assert user.sh(f"{CURL} {address}:8100").split()[:5] == [*["prepared"] * 3, "seeded", "second"]
     assert user.sh("stat -c %U features/site") == "developer"
     user.sh("cd features; skiff compose down --volumes", fails=True)
     user.sh("cd features; skiff compose down --volumes --yes")
@@ -143,7 +144,7 @@ def test_a_crashing_service_is_explained(shell: User) -> None:
 
 
 def test_nothing_is_applied_to_foreign_namespaces_or_from_invalid_projects(shell: User) -> None:
-    shell.write("bad/compose.yaml", "services: {a: {image: x}, b: {image: x, labels: {'no spaces': x}}}")
+    shell.write("bad/compose.yaml", "services: {a: {image: x}, b: {image: x, dns_search: ['no spaces']}}")
     assert "does not belong" in shell.sh("cd bad; skiff compose -p kube-system down", fails=True)
     assert "no spaces" in shell.sh("cd bad; skiff compose up", fails=True)
     shell.sh("skiffctl get namespace bad", fails=True)

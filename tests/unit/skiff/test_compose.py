@@ -1,20 +1,16 @@
 """The conversion of Compose projects, from the model that `docker-compose config` prints."""
 
-import asyncio
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 import yaml
-from click.testing import CliRunner
 
 from apimachinery import Obj
-from skiff.commands import compose
-from skiff.compose import manifests, target, watch
-from skiff.compose.deploy import Deployer
+from skiff.compose import containers, develop, docker_names, images, manifests, target, watch
 from skiff.compose.documents import to_yaml
-from skiff.compose.project import Project
+from skiff.compose.project import Project, Selection
 from skiff.errors import CommandError
 from skiff.rootless import namespaces
 from skiff.rootless.directory import NodeDirectory
@@ -64,7 +60,7 @@ def test_an_awaited_service_is_a_job() -> None:
 def test_all_keys_that_cannot_be_honoured_are_named_at_once() -> None:
     volumes = [{"type": "volume", "source": name, "target": f"/{name}"} for name in ("my_data", "my-data")]
     project = project_of(
-        my_db={"network_mode": "host", "logging": {"driver": "none"}, "x-mine": 1, "future": 0, "volumes": volumes},
+        my_db={"network_mode": "none", "logging": {"driver": "none"}, "x-mine": 1, "future": 0, "volumes": volumes},
         web={"deploy": {"resources": {"limits": {"pids": 5}}}, "environment": {"URL": "sql://my_db/x"}, "user": "www"},
     )
     with pytest.raises(CommandError) as error:
@@ -72,7 +68,7 @@ def test_all_keys_that_cannot_be_honoured_are_named_at_once() -> None:
     expected = ["network_mode", "future", "limits.pids", "connect to my-db", "web.user", "Claim my-data"]
     assert [text for text in expected if text in str(error.value)] == expected
     assert len(project.errors) == len(expected)
-    assert project.warnings == ["services.my_db.logging is ignored: use `kubectl logs`"]
+    assert project.warnings == ["services.my_db.logging is ignored: use `skiff compose logs`"]
 
 
 @pytest.mark.parametrize(("nodes", "errors"), [([True], 0), ([False], 3), ([False, True], 2)])
@@ -120,7 +116,7 @@ def test_what_containers_write_is_not_watched(tmp_path: Path, monkeypatch: pytes
         Path(name).touch()
     mount = {"type": "bind", "source": f"{tmp_path}/web/uploads"}
     project = project_of(web={"build": {"context": f"{tmp_path}/web"}, "volumes": [mount]})
-    assert {path.name for path in watch.scan(project, [])} == {"compose.yaml", "app.py"}
+    assert {path.name for _, path in watch.scan(project, Selection())} == {"compose.yaml", "app.py"}
 
 
 def project_with_volume(definition: Obj) -> Project:
@@ -134,30 +130,46 @@ def test_a_volume_with_another_name_has_other_data(name: str, claim: str) -> Non
     assert [document.name for document in documents if document.kind == "PersistentVolumeClaim"] == [claim]
 
 
-@pytest.mark.parametrize(
-    ("definition", "flags", "deleted"),
-    [
-        ({"name": "shop_data"}, "--volumes --yes", ["data"]),
-        ({"name": "data", "external": True}, "--volumes --yes", []),
-        ({"name": "shop_data"}, "", []),
-        ({"name": "shop_data"}, "--yes", []),
-        ({"name": "shop_data"}, "--volumes", []),  # nobody confirms
-    ],
-)
-def test_down_deletes_only_the_volumes_that_the_file_declares(
-    definition: Obj, flags: str, deleted: list[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def listing(path: str, _params: Obj) -> Obj:
-        return {"items": [{"metadata": {"name": name}} for name in ("data", "earlier") if path.endswith("claims")]}
+def test_watch_rules_follow_dockerignore_and_spare_bind_mounts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("src/a.py", "src/deep/b.py", "src/c.txt", "src/key.py", "src/old/d.py", "src/bound/e.py"):
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).touch()
+    Path(".dockerignore").write_text("src/key.py")
+    rule = {"action": "sync", "path": f"{tmp_path}/src", "target": "/app", "include": ["**/*.py"], "ignore": ["old/"]}
+    rules = [rule, rule | {"path": f"{tmp_path}/src/bound"}]
+    mount = {"type": "bind", "source": f"{tmp_path}/src/bound"}
+    project = project_of(web={"build": {"context": str(tmp_path)}, "develop": {"watch": rules}, "volumes": [mount]})
+    synced = {develop.container_path(rule, path) for rule, path in watch.scan(project, Selection()) if rule.target}
+    assert synced == {"/app/a.py", "/app/deep/b.py"}
 
-    client = Mock(get=AsyncMock(side_effect=listing), find=AsyncMock(return_value=None), delete=AsyncMock())
-    monkeypatch.setattr(compose, "load", lambda _: project_with_volume(definition))
-    monkeypatch.setattr(compose, "_with_client", lambda _project, _cluster, _report, work: asyncio.run(work(client)))
-    monkeypatch.setattr(target, "select", lambda _: target.Target(None))
-    monkeypatch.setattr(Deployer, "namespace_exists", AsyncMock(return_value=True))
-    result = CliRunner().invoke(compose.compose, ["down", *flags.split()], catch_exceptions=False)
-    assert [Path(call.args[0]).name for call in client.delete.call_args_list] == deleted
-    assert ("kept the volume earlier" in result.output) == (flags != "--volumes")
+
+def test_a_shared_image_is_built_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(images, "_skiff_image", run := Mock())
+    build = {"context": "/src"}
+    project = project_of(a={"build": build}, b={"build": build | {"target": "b"}}, c={"build": build})
+    images.build_all(project, project.services, target.Target(None), print)
+    tags = [[word[-1] for word in call.args[1:] if word.startswith("--tag")] for call in run.call_args_list]
+    assert tags == [["a", "c"], ["b"]]
+
+
+def test_the_file_overrides_parts_of_an_images_healthcheck() -> None:
+    project = project_of(web={"healthcheck": {"retries": 7}}, worker={"healthcheck": {"disable": True}})
+    image = {"config": {"Healthcheck": {"Test": ["CMD", "check"], "Interval": 2 * 10**9, "Retries": 1}}}
+    project.images = dict.fromkeys(project.services, image)
+    expected = {"exec": {"command": ["check"]}, "periodSeconds": 2, "timeoutSeconds": 30, "failureThreshold": 7}
+    assert [containers.readiness_probe(project, name) for name in project.services] == [expected, None]
+
+
+def test_outside_names_are_tried_before_the_search_list() -> None:
+    pod = objects_of(web={})["Deployment/web"]["template"]["spec"]
+    assert pod["dnsConfig"] == {"options": [{"name": "ndots", "value": "1"}]}
+
+
+def test_names_that_only_docker_resolves_are_reported() -> None:
+    project = project_of(web={"scale": 2}, db={"command": ["shop-web-2:80", "shop-db-1", "127.0.0.110"]})
+    docker_names.check(project)
+    assert project.warnings == ["services.db uses shop-web-2, which only Docker has; write web"]
 
 
 @pytest.mark.parametrize("separator", ["\n", "\x85", "\u2028", "\u2029"])

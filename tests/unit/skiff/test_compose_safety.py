@@ -12,8 +12,9 @@ from apimachinery.errors import StatusError
 from skiff.compose import manifests
 from skiff.compose.deploy import Deployer
 from skiff.compose.documents import PROJECT_LABEL, SERVICE_LABEL
+from skiff.compose.objects import ProjectObjects
 from skiff.errors import CommandError
-from tests.unit.skiff.test_compose import LOOPBACK, objects_of, project_of, project_with_volume
+from tests.unit.skiff.test_compose import LOOPBACK, objects_of, project_with_volume
 
 
 @pytest.mark.parametrize(
@@ -33,21 +34,8 @@ async def test_the_objects_of_others_are_not_replaced(foreign: str, code: int, e
     project = project_with_volume({})
     client = Mock(find=find, create=AsyncMock(side_effect=StatusError(code, "", "rejected")))
     with pytest.raises(CommandError, match=error) if error else nullcontext():
-        await Deployer(client, project, 1, print).validate(manifests.convert(project))
+        await Deployer(ProjectObjects(client, project, 1, print)).validate(manifests.convert(project))
     assert all(call.args[2]["dryRun"] == "All" for call in client.create.call_args_list)
-
-
-async def test_pruning_deletes_only_labelled_objects_and_no_volume() -> None:
-    async def get(path: str, params: Obj) -> Obj:
-        assert params == {"labelSelector": f"{PROJECT_LABEL}=shop"}
-        return {"items": [{"metadata": {"name": name}} for name in "abc" if path.endswith(("claims", "secrets"))]}
-
-    client, secrets = (
-        Mock(get=get, find=AsyncMock(return_value=None), delete=AsyncMock()),
-        "/api/v1/namespaces/shop/secrets",
-    )
-    await Deployer(client, project_of(), 1, print).remove(keep=[f"{secrets}/b"])
-    assert [call.args[0] for call in client.delete.call_args_list] == [f"{secrets}/a", f"{secrets}/c"]
 
 
 def test_an_external_volume_does_not_become_the_projects() -> None:
@@ -81,9 +69,11 @@ def test_the_images_files_fill_only_empty_volumes(tmp_path: Path) -> None:
             (tmp_path / directory).mkdir(parents=True)
         (tmp_path / "image" / name / ".file").write_text("image")
     (tmp_path / "volumes/web-used/.file").write_text("data")
+    (tmp_path / "image/new").rename(tmp_path / "image/moved")
+    (tmp_path / "image/new").symlink_to("/used/../moved")
     mounts = [{"type": "volume", "target": f"/{name}", "volume": volume} for name, volume in options.items()]
     [fill] = objects_of(web={"volumes": mounts})["Deployment/web"]["template"]["spec"]["initContainers"]
-    subprocess.run([word.replace(" /", " ./") for word in fill["command"]], cwd=tmp_path, check=True)
+    subprocess.run(fill["command"], cwd=tmp_path, check=True)
     contents = {file.parent.name: file.read_text() for file in tmp_path.glob("volumes/*/.file")}
     assert contents == {"web-used": "data", "web-new": "image"}
 
@@ -98,7 +88,8 @@ def test_only_peers_and_published_ports_are_reachable() -> None:
     objects = objects_of(
         other={"networks": {"b": None}}, web={"ports": ports, "networks": {"a": None}}, db={"networks": {"a": None}}
     )
-    peers = {"from": [{"podSelector": {"matchLabels": {SERVICE_LABEL: name}}} for name in ("web", "db")]}
+    peers = {"from": [{"podSelector": {"matchLabels": {SERVICE_LABEL: name}}} for name in ("db", "web")]}
+    peers["from"].append({"podSelector": {"matchLabels": {"network.compose.skiff.dev/a": "true"}}})
     assert objects["NetworkPolicy/db"]["ingress"] == [peers]
     assert objects["NetworkPolicy/web"]["ingress"] == [
         peers,

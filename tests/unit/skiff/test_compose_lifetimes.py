@@ -1,0 +1,173 @@
+"""Which objects and volumes of a Compose project stay, from one command to the next."""
+
+from collections.abc import Sequence
+from typing import Any, cast
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from click.testing import CliRunner
+
+from apimachinery import Obj
+from kubeclient.rest import RestClient
+from skiff.commands import compose
+from skiff.compose import anonymous_volumes, lifecycle, manifests, target
+from skiff.compose.documents import PROJECT_LABEL, SERVICE_LABEL, pod_of
+from skiff.compose.objects import ProjectObjects, name_of
+from skiff.compose.project import Project
+from skiff.errors import CommandError
+from tests.unit.skiff.test_compose import project_of, project_with_volume
+
+CLAIM = "PersistentVolumeClaim"
+
+
+class Store:
+    """Holds objects by path, with the methods of RestClient that removal uses."""
+
+    def __init__(self) -> None:
+        self.objects: dict[str, Obj] = {}
+
+    async def get(self, path: str, params: Obj) -> Obj:
+        label = tuple(params["labelSelector"].split("="))
+        found = (obj for key, obj in self.objects.items() if key.startswith(f"{path}/"))
+        return {"items": [obj for obj in found if label in obj["metadata"]["labels"].items()]}
+
+    async def find(self, path: str) -> Obj | None:
+        return self.objects.get(path)
+
+    async def delete(self, path: str, _options: Obj) -> None:
+        del self.objects[path]
+
+    async def patch(self, path: str, body: Obj) -> None:
+        self.objects[path]["metadata"]["labels"] |= body["metadata"]["labels"]
+
+    def of_kind(self, kind: str) -> list[Obj]:
+        return [obj for obj in self.objects.values() if obj["kind"] == kind]
+
+    def names(self, kind: str) -> list[str]:
+        return sorted(map(name_of, self.of_kind(kind)))
+
+    def add(self, project: Project) -> None:
+        for document in manifests.convert(project):
+            document.manifest["metadata"]["creationTimestamp"] = f"{len(self.of_kind(CLAIM)):04}"
+            self.objects[document.path] = document.manifest
+
+    def up(self, project: Project, pods: Sequence[Obj] = (), **options: Any) -> list[str]:
+        """Returns the PVCs that the service `db` then mounts."""
+        anonymous_volumes.assign(project, self.of_kind(CLAIM), pods, **options)
+        self.add(project)
+        volumes = pod_of(self.objects["/apis/apps/v1/namespaces/shop/deployments/db"]).get("volumes", ())
+        return [each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each]
+
+    def view(self, project: Project) -> ProjectObjects:
+        return ProjectObjects(cast(RestClient, self), project, 1, print)
+
+    async def down(self, project: Project, volumes: bool = False, remove_orphans: bool = False) -> None:
+        await lifecycle.down(self.view(project), volumes, remove_orphans, print)
+
+
+def database(*, is_read: bool = True, **keys: object) -> Project:
+    project = project_of(db={"volumes": [{"type": "volume", "target": "/listed"}], **keys})
+    project.images = {"db": {"config": {"Volumes": {"/data/": {}, "/listed": {}}}}} if is_read else {}
+    return project
+
+
+async def test_anonymous_volumes_last_until_down_and_are_then_left_alone() -> None:
+    store = Store()
+    first = ["db-listed.1", "db-data.1"]
+    assert store.up(database()) == first
+    assert store.up(database(command=["edited"])) == first
+    assert store.up(database(is_read=False)) == first
+    await store.down(database(is_read=False))
+    assert store.up(database()) == ["db-listed.2", "db-data.2"]
+    await store.down(database(is_read=False), volumes=True)
+    assert store.names(CLAIM) == sorted(first)
+
+
+def test_an_upgrade_keeps_an_anonymous_volume_and_takes_no_named_one() -> None:
+    store = Store()
+    store.add(database())
+    store.add(project_with_volume({"name": "db-data"}))
+    for claim in store.of_kind(CLAIM):
+        del claim["metadata"]["annotations"]
+    assert store.up(database()) == ["db-listed", "db-data.1"]
+
+
+def test_files_of_an_old_container_are_neither_lost_nor_copied_over_a_volume() -> None:
+    store = Store()
+    store.up(database())
+    pod = {
+        "kind": "Pod",
+        "metadata": {"labels": {SERVICE_LABEL: "db"}},
+        "spec": {"containers": [{"name": "db", "volumeMounts": [{"mountPath": "/listed"}]}]},
+        "status": {"containerStatuses": [{"name": "db", "state": {"running": {}}}]},
+    }
+    project = database()
+    assert store.up(project, [pod]) == ["db-listed.1", "db-data.2"]
+    assert list(map(name_of, anonymous_volumes.replaced(project, store.of_kind(CLAIM), ["db"]))) == ["db-data.1"]
+    assert anonymous_volumes.replaced(project, store.of_kind(CLAIM), []) == []
+    anonymous_volumes.require_rescuable(project, [pod], ["db"])
+    for project in (database(is_read=False), database(scale=2), database(tmpfs=["/data"])):
+        store.up(project, [pod])
+        with pytest.raises(CommandError, match="db would lose the files"):
+            anonymous_volumes.require_rescuable(project, [pod], ["db"])
+
+
+def test_replicas_and_one_off_pods_do_not_share_an_images_volume() -> None:
+    store = Store()
+    store.up(database())
+    assert store.up(database(), one_off="db") == []
+    assert store.up(project := database(scale=2)) == ["db-listed.1"]
+    assert len(project.warnings) == 2
+    assert anonymous_volumes.replaced(project, store.of_kind(CLAIM), ["db"]) == []
+
+
+@pytest.mark.parametrize(("remove_orphans", "kept"), [(False, ["debug", "old"]), (True, ["debug"])])
+async def test_other_services_keep_what_they_use(remove_orphans: bool, kept: list[str]) -> None:
+    store = Store()
+    mount = {"type": "volume", "source": "my-data", "target": "/data"}
+    services = {name: {"secrets": [{"source": name}], "volumes": [mount]} for name in ("db", "debug", "old")}
+    store.add(project_of(**services))
+    project = project_of(db=services["db"])
+    project.inactive = {"debug": services["debug"]}
+    await store.down(project, volumes=True, remove_orphans=remove_orphans)
+    assert store.names("Deployment") == store.names("Secret") == kept
+    assert store.names("Service") == [*kept, *(f"shop-{name}-1" for name in kept)]
+    assert store.names(CLAIM) == ["my-data"]
+    project.inactive = None
+    with pytest.raises(CommandError, match="cannot tell orphans"):
+        await store.down(project, remove_orphans=True)
+
+
+async def test_pruning_deletes_only_labelled_objects_and_no_volume() -> None:
+    store = Store()
+    store.up(database(secrets=[{"source": name} for name in "abc"], hostname="alias"))
+    del store.of_kind("Secret")[0]["metadata"]["labels"][PROJECT_LABEL]
+    store.add(project := project_of(db={"secrets": [{"source": "b"}]}))
+    await store.view(project).prune(manifests.convert(project))
+    assert store.names("Secret") == ["a", "b"]
+    assert store.names("Service") == ["db", "shop-db-1"]
+    assert len(store.names(CLAIM)) == 2
+
+
+@pytest.mark.parametrize(
+    ("definition", "flags", "is_deleted"),
+    [
+        ({"name": "shop_data"}, "--volumes --yes", True),
+        ({"name": "data", "external": True}, "--volumes --yes", False),
+        ({"name": "shop_data"}, "", False),
+        ({"name": "shop_data"}, "--yes", False),
+        ({"name": "shop_data"}, "--volumes", False),  # nobody confirms
+    ],
+)
+def test_down_deletes_only_the_volumes_that_the_file_declares(
+    definition: Obj, flags: str, is_deleted: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = Store()
+    for name in ("earlier", "data"):
+        store.add(project_with_volume({"name": name}))
+    monkeypatch.setattr(compose, "load", lambda _: project_with_volume(definition))
+    monkeypatch.setattr(compose, "Session", lambda _: Mock(client=store, close=AsyncMock()))
+    monkeypatch.setattr(target, "select", lambda _: target.Target(None))
+    result = CliRunner().invoke(compose.compose, ["down", *flags.split()], catch_exceptions=False)
+    assert store.names(CLAIM) == (["earlier"] if is_deleted else ["data", "earlier"])
+    assert ("kubectl delete pvc -n shop earlier" in result.output) == (flags != "--volumes")

@@ -13,6 +13,7 @@ from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import ImageReference, parse_reference
+from cri_shim.images.registry_types import UncheckedSource
 from skiff_pb.images import shared_pb2 as shared
 
 
@@ -27,10 +28,10 @@ class SharedImages:
         self._puller = puller
         self._flags = flags
 
-    async def copy_newer(self, image: ImageReference, newer_than: float) -> bool:
-        """Copies an image from another node that loaded it after `newer_than`. Returns whether it did."""
+    async def copy_newer(self, image: ImageReference, newer_than: float) -> list[UncheckedSource]:
+        """Copies an image from another node that loaded it after `newer_than`. Returns the sources that failed."""
         if not self._flags["kubeconfig"]:
-            return False
+            return []
         from cri_shim.images import peer_images  # it takes 9 MB, and few nodes need it
 
         return await peer_images.copy_newer_image_from_peers(self._flags, self._puller, image, newer_than)

@@ -205,7 +205,7 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     join(first, worker)
     deploy(first, second)
     deploy(first, worker)
-    assert "control-plane node" in skiff(worker, "backup", "create", *repository, code=1)
+    assert "is a worker" in skiff(worker, "backup", "create", *repository, code=1)
     skiff(second, "backup", "create", *repository)
     kubectl(first, "create", "configmap", "later")
     for host in (second, worker):

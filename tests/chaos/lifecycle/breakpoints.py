@@ -62,7 +62,8 @@ class Breakpoint:
         setattr(owner, name, wrapper)
 
     def _on_send(self, agent: Agent, message: object) -> str | None:
-        is_midway = isinstance(message, Data) and agent.peer is not None and agent.peer.relayed_bytes > STREAM_BYTES
+        peer = agent.peer
+        is_midway = isinstance(message, Data) and isinstance(peer, Agent) and peer.relayed_bytes > STREAM_BYTES
         return self._round if is_midway else None
 
     def _on_final_round(self, _: GroupCopy) -> None:

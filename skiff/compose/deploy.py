@@ -49,6 +49,8 @@ class Deployer:
         self._stopped: set[str] = set()
         #: The services that got new pods.
         self.started: set[str] = set()
+        #: By service: the IDs of its containers when they were last polled.
+        self._containers: dict[str, set[str]] = {}
 
     async def validate(self, documents: Sequence[Document]) -> None:
         """Has the apiserver check all objects in a dry run. Fails if one would replace an object of somebody else."""
@@ -233,7 +235,13 @@ class Deployer:
                 return COMPLETED
             count = workload["spec"].get("replicas", workload["spec"].get("parallelism"))
             now = self._clock.monotonic()
-            if sum(_meets(pod, condition) for pod in pods) < count:
+            # A container can crash and run again between two polls.
+            containers = {container_status(pod).get("containerID", "") for pod in pods}
+            are_replaced = self._containers.get(document.service, containers) != containers
+            self._containers[document.service] = containers
+            if are_replaced and any(map(_has_restarted, pods)):
+                stable_at = now + SETTLE_SECONDS
+            elif sum(_meets(pod, condition) for pod in pods) < count:
                 stable_at = now + (SETTLE_SECONDS if any(map(_has_restarted, pods)) else 0)
             elif now >= stable_at:
                 is_checked = condition == HEALTHY and readiness_probe(self._project, document.service)

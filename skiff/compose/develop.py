@@ -45,8 +45,11 @@ async def sync(session: Session, pod: Obj, changes: Collection[Change]) -> None:
     """Copies files into a container, and removes those that are gone. It needs `tar` and `rm`. Raises CommandError."""
     files = {container_path(rule, path): path for rule, path in sorted(changes) if rule.target}
     removed = await asyncio.to_thread(lambda: [target for target, path in files.items() if not os.path.lexists(path)])
-    for start in range(0, len(removed), REMOVE_BATCH):
-        await execute.check_in_pod(session, pod, ["rm", "-rf", *removed[start : start + REMOVE_BATCH]])
+    # `rm` would empty a volume or bind mount below a directory. The directory's watched files are listed one by one.
+    mounts = [Path(mount["mountPath"]) for mount in pod["spec"]["containers"][0].get("volumeMounts", ())]
+    removable = [target for target in removed if not any(mount.is_relative_to(target) for mount in mounts)]
+    for start in range(0, len(removable), REMOVE_BATCH):
+        await execute.check_in_pod(session, pod, ["rm", "-rf", *removable[start : start + REMOVE_BATCH]])
     if len(removed) < len(files):
         with tempfile.TemporaryFile() as data:
             with tarfile.open(fileobj=data, mode="w", format=tarfile.GNU_FORMAT) as archive:
@@ -180,10 +183,10 @@ class Watcher:
     async def _up(self, options: UpOptions) -> None:
         # A new container lacks the synced files, so a restart needs a build, too.
         build = None if Rule() in self._pending else {rule.service for rule in self._pending}
-        recreate = {*options.recreate, *(rule.service for rule in self._pending if rule.action.endswith("restart"))}
+        restart = {rule.service for rule in self._pending if rule.action.endswith("restart")}
         try:
             await self._load()
-            await lifecycle.up(self._objects, self._cluster, replace(options, build=build, recreate=recreate))
+            await lifecycle.up(self._objects, self._cluster, replace(options, build=build, restart=restart))
             self._pending.clear()
             self._outdated_images = set() if build is None else self._outdated_images - build
         except failures(CommandError) as error:

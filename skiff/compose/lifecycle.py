@@ -34,6 +34,8 @@ class UpOptions:
     #: The services to build; None for all.
     build: Collection[str] | None = None
     #: The services that get new pods even if they are unchanged.
+    restart: Collection[str] = ()
+    #: Like `restart`, but even if they lose files that cannot be copied to a volume.
     recreate: Collection[str] = ()
     #: The services that get new anonymous volumes.
     renew: Collection[str] = ()
@@ -85,7 +87,8 @@ async def up(objects: ProjectObjects, cluster: target.Target, options: UpOptions
     await _report_differences(objects, applied)
     try:
         conditions = {name: _condition(project, name, options) for name in project.services}
-        states = await deployer.apply(applied, rerun=options.rerun, recreate=options.recreate, conditions=conditions)
+        recreate = {*options.restart, *options.recreate}
+        states = await deployer.apply(applied, rerun=options.rerun, recreate=recreate, conditions=conditions)
     finally:
         obsolete += anonymous_volumes.replaced(project, claims, deployer.started)
         await anonymous_volumes.detach(objects, obsolete)

@@ -177,6 +177,9 @@ class BuildahImageBuilder:
             rewritten = rewriter.rewrite(dockerfile.read_text(), options.target, generation)
         except ValueError as error:
             raise ImageBuildError(f"{dockerfile}: {error}") from None
+        finally:  # a warning may explain why a file was not found
+            for warning in inputs.warnings():
+                print(f"warning: {warning}", file=sys.stderr)
         for warning in rewritten.warnings:
             print(f"warning: {dockerfile}: {warning}", file=sys.stderr)
         if rewritten.warnings:

@@ -27,6 +27,10 @@ class ContextCopy:
         self._source = source.resolve()
         self._rules = rules
         self._cache = cache.stat()
+        #: The device and inode numbers of the copied files that have several names.
+        self._linked_inodes: set[tuple[int, int]] = set()
+        self._split_links: set[str] = set()
+        self._special_files: set[str] = set()
         directory.mkdir()
         directory.chmod(0o755)
 
@@ -54,6 +58,19 @@ class ContextCopy:
                     content = hashlib.file_digest(file, "sha256").hexdigest()
             digest.update(ascii((path, mode, content)).encode())
         return digest.hexdigest()
+
+    def warnings(self) -> list[str]:
+        """Returns a message for each way in which the copy differs from Docker's."""
+        messages = []
+        for paths, difference in (
+            (self._special_files, "named pipes, sockets and devices are left out"),
+            (self._split_links, "hard links become separate files"),
+        ):
+            if paths:
+                others = f" and {len(paths) - 1} more" if len(paths) > 1 else ""
+                hint = "create them with RUN, or add them to .dockerignore"
+                messages.append(f"{self._source / min(paths)}{others}: {difference}; {hint}")
+        return messages
 
     def _add_children(self, parent: int, prefix: str, names: Sequence[str], links: int) -> list[str]:
         """Copies the entries of an open directory that match `names`, the rest of a pattern; all if that is empty."""
@@ -98,8 +115,14 @@ class ContextCopy:
             if names:
                 paths += self.add(posixpath.join(directory, target, *names[1:]), links + 1)
         elif not stat.S_ISREG(status.st_mode):
+            self._special_files.update(paths)
             return []
         elif paths and not os.path.lexists(copy):
+            inode = status.st_dev, status.st_ino
+            if inode in self._linked_inodes:
+                self._split_links.add(path)
+            elif status.st_nlink > 1:
+                self._linked_inodes.add(inode)
             with _opened(name, parent) as descriptor:
                 shutil.copyfile(f"/proc/self/fd/{descriptor}", copy)
                 _copy_attributes(descriptor, copy)

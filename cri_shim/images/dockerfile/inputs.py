@@ -45,6 +45,10 @@ class BuildInputs:
             flags.append(f"--ignorefile={self._options.ignore_file}")
         return [*flags, contexts[""]]
 
+    def warnings(self) -> list[str]:
+        """Returns how the requested files differ from those that Docker would provide."""
+        return [warning for copy in self._copies.values() for warning in copy.warnings()]
+
     def is_context(self, name: str) -> bool:
         return name in self._contexts or name in self._aliases
 

@@ -83,3 +83,21 @@ def test_ignored_directories_are_searched_only_for_possible_exceptions() -> None
     rules = IgnoreRules("*\n!src/*.py\n!*.md\n!lib/**/keep\nlib/vendor")
     directories = "src", "src/deep", "source", "lib", "lib/a/b", "lib/vendor", "node_modules"
     assert list(filter(rules.may_have_exceptions_in, directories)) == ["src", "lib", "lib/a/b"]
+
+
+def test_pipes_and_hard_links_get_a_warning_only_if_the_build_uses_them(tmp_path: Path) -> None:
+    (context := tmp_path / "context").mkdir()
+    (context / ".dockerignore").write_text("ignored")
+    (context / "first").touch()
+    (context / "second").hardlink_to(context / "first")
+    for name in ("ignored", "pipe", "pipe2"):
+        os.mkfifo(context / name)
+    images = cast(Any, SimpleNamespace(work_dir=tmp_path))
+    inputs = BuildInputs(context / "Dockerfile", str(context), BuildOptions.parse([]), images, tmp_path)
+    for pattern in ("first", "first", "*/other"):
+        inputs.files("", pattern)
+    assert inputs.warnings() == []
+    inputs.files("", ".")
+    pipes, links = inputs.warnings()
+    assert pipes.startswith(f"{context}/pipe and 1 more: named pipes")
+    assert links.startswith(f"{context}/second: hard links")

@@ -138,6 +138,16 @@ async def test_other_services_keep_what_they_use(remove_orphans: bool, kept: lis
         await store.down(project, remove_orphans=True)
 
 
+@pytest.mark.parametrize("volumes", [False, True])
+async def test_down_leaves_the_unused_anonymous_volumes_of_other_services(volumes: bool) -> None:
+    store = Store()
+    claims = store.up(database())
+    del store.objects["/apis/apps/v1/namespaces/shop/deployments/db"]
+    await store.down(project_of(web={}), volumes)
+    assert store.names(CLAIM) == sorted(claims)
+    assert store.up(database()) == claims
+
+
 async def test_pruning_deletes_only_labelled_objects_and_no_volume() -> None:
     store = Store()
     store.up(database(secrets=[{"source": name} for name in "abc"], hostname="alias"))

@@ -59,8 +59,19 @@ async def sync(session: Session, pod: Obj, changes: Collection[Change]) -> None:
             data.seek(0)
             # Files get the current time (-m), by which reloaders notice them, and the user of the container (-o).
             await execute.check_in_pod(session, pod, ["tar", "-xmof", "-", "-C", "/"], data)
-    for command in sorted({rule.command for rule, _ in changes if rule.command}):
-        await execute.check_in_pod(session, pod, command)
+
+
+def _storage_id(pod: Obj, change: Change) -> str:
+    """Returns an ID for the storage that a change is synced to. It stays the same as long as the files there last."""
+    rule, path = change
+    mounts = {Path(mount["mountPath"]): mount["name"] for mount in pod["spec"]["containers"][0].get("volumeMounts", ())}
+    if rule.target and (parents := list(filter(Path(container_path(rule, path)).is_relative_to, mounts))):
+        volume = next(volume for volume in pod["spec"]["volumes"] if volume["name"] == mounts[max(parents)])
+        if "emptyDir" not in volume:
+            return "persistent"
+        if not volume["emptyDir"].get("medium"):
+            return str(pod["metadata"]["uid"])
+    return str(container_status(pod)["containerID"])
 
 
 class Watcher:
@@ -84,6 +95,8 @@ class Watcher:
         self._synced: dict[str, set[Change]] = {}
         #: The IDs of the containers that have those.
         self._current: set[str] = set()
+        #: The `_storage_id`s that have each change. A repeat would undo what the application has written since.
+        self._delivered: dict[Change, set[str]] = {}
         #: The services with files that were synced after their last build.
         self._outdated_images: set[str] = set()
         #: The changes that need an `up`. They stay until one has succeeded.
@@ -164,17 +177,23 @@ class Watcher:
 
     async def _sync(self, name: str, changes: set[Change]) -> None:
         self._synced.setdefault(name, set()).update(changes)
+        self._delivered |= {change: set() for change in changes}
         pods = [pod for pod in await self._objects.pods(name) if is_running(pod)]
         if changes and not pods:
             raise CommandError("it is not running")
         for pod in pods:
             container_id = container_status(pod)["containerID"]
-            missing = changes if container_id in self._current else self._synced[name]
+            earlier = set() if container_id in self._current else self._synced[name] - changes
+            lost = {change for change in earlier if _storage_id(pod, change) not in self._delivered.get(change, ())}
             self._current.add(container_id)
-            if missing:
+            if missing := changes | lost:
                 await sync(self._session, pod, missing)
+                for change in missing:
+                    self._delivered.setdefault(change, set()).add(_storage_id(pod, change))
+                for command in sorted({rule.command for rule, _ in missing if rule.command}):
+                    await execute.check_in_pod(self._session, pod, command)
                 self._objects.report(f"synced {name}")
-            if missing != changes and name in self._outdated_images:
+            if earlier and name in self._outdated_images:
                 self._outdated_images.remove(name)
                 raise CommandError("it has restarted with the files of its image")
         if changes:

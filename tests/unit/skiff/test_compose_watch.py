@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from apimachinery import Obj
 from skiff.compose import develop, execute, lifecycle
 from skiff.compose.documents import SERVICE_LABEL
 from skiff.compose.watch import Rule
@@ -46,3 +47,34 @@ async def test_a_restart_rule_is_no_consent_to_lose_files(
     objects.pods.return_value = []
     await watcher._up(lifecycle.UpOptions())
     assert deployer.apply.call_args.kwargs["recreate"] == {"db"}
+
+
+def pod_with_volume(container_id: str, volume: Obj) -> Obj:
+    container = {"name": "app", "volumeMounts": [{"name": "data", "mountPath": "/app/data"}]}
+    return {
+        "metadata": {"uid": "pod"},
+        "spec": {"containers": [container], "volumes": [{"name": "data", **volume}]},
+        "status": {"containerStatuses": [{"name": "app", "containerID": container_id, "state": {"running": {}}}]},
+    }
+
+
+@pytest.mark.parametrize(
+    ("volume", "is_kept"),
+    [
+        ({"persistentVolumeClaim": {}}, True),
+        ({"hostPath": {}}, True),
+        ({"emptyDir": {}}, True),
+        ({"emptyDir": {"medium": "Memory"}}, False),
+    ],
+)
+async def test_a_volume_gets_each_change_once(volume: Obj, is_kept: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(develop, "sync", sync := AsyncMock())
+    objects = AsyncMock(project=project_of(app={}), report=print)
+    watcher = develop.Watcher(Mock(), objects, Mock(), Mock(), Mock())
+    rule = Rule("app", "sync", Path("/src"), "/app")
+    code, data, late = ((rule, rule.source / name) for name in ("code", "data/file", "data/late"))
+    objects.pods.side_effect = [[pod_with_volume("first", volume)], [], [pod_with_volume("second", volume)]]
+    await watcher._handle({code, data, late})
+    await watcher._handle({late})  # while no container runs
+    await watcher._handle(set())
+    assert sync.call_args.args[2] == ({code, late} if is_kept else {code, data, late})

@@ -46,6 +46,27 @@ class ContextCopy:
             paths = self._add_children(root, "", names, links)
         return paths if names else [".", *paths]
 
+    def resolve(self, path: str) -> str | None:
+        """Returns a copied file's relative path without links, or None. The copy counts as the root directory."""
+        names = path.split("/")
+        resolved = Path()
+        links = 0
+        while names:
+            name = names.pop(0)
+            entry = self.directory / resolved / name
+            if name == "..":
+                resolved = resolved.parent
+            elif links > MAX_LINKS or not os.path.lexists(entry):
+                return None
+            elif entry.is_symlink():
+                links += 1
+                target = os.readlink(entry)
+                names = target.split("/") + names
+                resolved = Path() if target.startswith("/") else resolved
+            else:
+                resolved /= name
+        return str(resolved)
+
     def digest(self, paths: Iterable[str]) -> str:
         """Returns a checksum of the names, modes and contents of copied files."""
         digest = hashlib.sha256()

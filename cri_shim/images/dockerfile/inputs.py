@@ -65,6 +65,9 @@ class BuildInputs:
             return Files(image.id, lambda: image.id)
         return Files(origin, self.unique_key)
 
+    def resolve(self, origin: str, path: str) -> str | None:
+        return self._copies[origin].resolve(path) if origin in self._copies else path
+
     def disposable_copy(self, context: str, path: str) -> str:
         if context not in self._copies:
             return ""

@@ -70,6 +70,12 @@ class Inputs(Protocol):
     def files(self, origin: str, pattern: str) -> Files | None:
         """Makes files of a context or image available. Returns None if it is known that there are none."""
 
+    def resolve(self, origin: str, path: str) -> str | None:
+        """Follows the links in a path that `files` has made available, with the context as the root directory.
+
+        Returns a relative path; None if it does not exist, and `path` itself if `origin` is not a directory.
+        """
+
     def disposable_copy(self, context: str, path: str) -> str:
         """Returns the name of a new context with a copy of the path; "" if `context` is not a directory."""
 
@@ -321,7 +327,7 @@ class Rewriter:
                 mount = parse_mount(value)
                 checksums += self._prepare_mount(stage, instruction, mount)
                 targets += [mount["target"]] if "target" in mount else []
-                value = ",".join(f"{option}={setting}" if setting else option for option, setting in mount.items())
+                value = _format_mount(instruction, mount)
             flags.append((name, value))
         if targets and self._buildah < versions.KEEPS_MOUNT_TARGETS:
             effect = f"removes mount targets from the image, and leaves their parents: {', '.join(targets)}"
@@ -338,6 +344,8 @@ class Rewriter:
             mount["id"] = _checksum(self._generation, mount.get("id") or mount.get("target"))
         if "env" in mount:
             self._require(versions.SECRET_VARIABLES, instruction, "a secret with env=", "read it from /run/secrets")
+        if "source" in mount:
+            mount["source"] = posixpath.normpath(f"/{mount['source']}").lstrip("/") or "."
         origin = mount.get("from", "")
         if mount["type"] != "bind" and not origin:
             return []
@@ -345,6 +353,10 @@ class Rewriter:
         path = re.sub(r"[*?[\\]", r"\\\g<0>", source)
         if (files := self._files(origin, path)) is None:
             raise _not_found(instruction, source)
+        if source != ".":
+            if (resolved := self._inputs.resolve(origin, source)) is None:
+                raise _not_found(instruction, source)
+            mount["source"] = resolved
         if origin:
             mount["from"] = files.origin
         if mount["type"] == "bind" and "rw" in mount and self._buildah < versions.DISCARDS_WRITES_TO_MOUNTS:
@@ -386,6 +398,16 @@ def _expand_flags(instruction: Instruction, variables: Mapping[str, str]) -> lis
 
 def _format_flags(flags: Sequence[tuple[str, str]]) -> tuple[str, ...]:
     return tuple(f"{name}={quote(value)}" if value else name for name, value in flags)
+
+
+def _format_mount(instruction: Instruction, mount: Mapping[str, str]) -> str:
+    """Returns the value of `--mount`. Raises ValueError if splitting or expanding it again would change it."""
+    options = [f"{name}={setting}" if setting else name for name, setting in mount.items()]
+    for option in options:
+        if re.search(r"""[,$"'\\\n]""", option):
+            hint = "use a name without commas, quotes, backslashes and $"
+            raise ValueError(f"line {instruction.line}: buildah would misread the mount option {option!r}; {hint}")
+    return ",".join(options)
 
 
 def _array(values: Sequence[str]) -> str:

@@ -101,3 +101,36 @@ def test_pipes_and_hard_links_get_a_warning_only_if_the_build_uses_them(tmp_path
     pipes, links = inputs.warnings()
     assert pipes.startswith(f"{context}/pipe and 1 more: named pipes")
     assert links.startswith(f"{context}/second: hard links")
+
+
+def rewritten_mount(directory: Path, options: str) -> str:
+    """Returns the RUN instruction that buildah gets for a mount, in a context with links to its directory `real`."""
+    context = directory / "context"
+    for name in ("real", "a,b"):
+        (context / name).mkdir(parents=True)
+    for name, target in {"relative": "../real", "absolute": "/real", "comma": "a,b"}.items():
+        (context / name).symlink_to(target)
+    images = cast(Any, SimpleNamespace(work_dir=directory))
+    inputs = BuildInputs(context / "Dockerfile", str(context), BuildOptions.parse([]), images, directory)
+    text = f"FROM scratch AS first\nFROM scratch\nRUN --mount={options},target=/m true"
+    return Rewriter(inputs, (1, 28), {}, {}).rewrite(text).text.splitlines()[-1]
+
+
+@pytest.mark.parametrize(
+    ("options", "source"),
+    [
+        ("source=../real", "real"),
+        ("src=relative", "real"),
+        ("source=absolute,rw", "real"),
+        ("source=real/..", "."),
+        ("from=first,source=/a/../real", "real"),
+        ("type=cache,source=a/../real", "real"),
+    ],
+)
+def test_the_source_of_a_mount_is_resolved_within_its_origin(tmp_path: Path, options: str, source: str) -> None:
+    assert f",source={source}," in rewritten_mount(tmp_path, options)
+
+
+def test_a_resolved_source_cannot_become_several_options(tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="line 3: buildah would misread"):
+        rewritten_mount(tmp_path, "source=comma")

@@ -33,12 +33,21 @@ processes() { grep -ls "$CONTAINER" /proc/[0-9]*/cgroup | cut -d/ -f3; }
 trap 'kill -CONT `processes`' EXIT
 trap 'exit 1' TERM
 for round in 1 2 3; do kill -STOP `processes` || true; sleep 0.2; done
-for pid in `processes`; do [ ! -d "/proc/$pid/root/proc" ] || root=/proc/$pid/root; done
-test -n "$root"
+start_times() {
+  for pid in `processes`; do sed 's/.*) //' "/proc/$pid/stat" | cut -d' ' -f20 | sed "s/.*/& $pid/"; done
+}
+# The main process is the oldest. Others may have another root directory or mount namespace.
+main=`start_times | sort -k1,1n -k2,2n | head -n1 | cut -d' ' -f2`
+root=/proc/$main/root
+is_mounted() { cut -d' ' -f5 "/proc/$main/mountinfo" | sed 's/[\\]040/ /g' | grep -qxF "$1"; }
+# mountinfo lists only what is below the root directory of the process.
+for path in / /proc /etc/hosts; do
+  is_mounted $path || { echo "the container's main process has exited or changed its root directory" >&2; exit 1; }
+done
 copy() {
   resolve "$root" "$1"
   # Only a mount point is a volume. The old image may not have declared this one.
-  if cut -d' ' -f5 "${root%/root}/mountinfo" | sed 's/[\\]040/ /g' | grep -qxF "$path"; then
+  if is_mounted "$path"; then
     cp -a "$root$path/." "$2" &
     wait $!
   fi

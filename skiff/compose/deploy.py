@@ -4,6 +4,7 @@ import asyncio
 import copy
 import hashlib
 import json
+import uuid
 from collections.abc import Collection, Mapping, Sequence
 
 from apimachinery import Obj
@@ -16,6 +17,7 @@ from skiff.compose import anonymous_volumes, networking
 from skiff.compose.containers import readiness_probe
 from skiff.compose.documents import KINDS, PROJECT_LABEL, WORKLOADS, Document, pod_of
 from skiff.compose.objects import POLL_SECONDS, ProjectObjects, container_status, has_failed, path_of
+from skiff.compose.project import object_name
 from skiff.compose.storage import has_image_volumes
 from skiff.errors import CommandError
 from skiff.testing.cluster import is_met
@@ -27,6 +29,10 @@ SETTLE_SECONDS = 2.0
 PROGRESS_SECONDS = 15.0
 #: An annotation of a Deployment that was scaled to zero because its task has completed.
 EXITED = "skiff.dev/compose-exited"
+#: An annotation of a workload that changes whenever `up` gives it new pods.
+START_ID = "skiff.dev/compose-start-id"
+#: Followed by a dependency with `restart: true`: an annotation with its START_ID when this workload was last applied.
+DEPENDENCY_PREFIX = "dependency.compose.skiff.dev/"
 WRITABLE_LAYER = (
     "Unlike in Docker, a restart or crash discards the files outside volumes; list those to keep under `volumes`"
 )
@@ -115,12 +121,10 @@ class Deployer:
             template = document.manifest["spec"]["template"]
             inputs = [document.manifest if document.kind == "Job" else template, _file_versions(template, versions)]
             inputs.append(self._project.images.get(name, {}).get("id"))
-            is_forced = name in recreate
             for other, dependency in self._project.dependencies(name).items():
                 await self._wait(workloads[other], revisions[other], dependency["condition"])
-                is_forced |= bool(dependency.get("restart")) and other in self.started
             revisions[name] = hashlib.sha256(json.dumps(inputs, sort_keys=True).encode()).hexdigest()[:16]
-            await self._apply_workload(document, revisions[name], rerun, is_forced)
+            await self._apply_workload(document, revisions[name], rerun, name in recreate)
         return await self._settle(
             [(workloads[name], revision, conditions[name]) for name, revision in revisions.items()]
         )
@@ -178,12 +182,23 @@ class Deployer:
         pods = await self._objects.pods(document.service)
         await self._objects.wait_until_gone([pod for pod in pods if not _has_exited(pod)])
 
+    async def _dependency_annotations(self, name: str) -> dict[str, str]:
+        """Returns the current START_IDs of the enabled dependencies that restart a service, by annotation."""
+        return {
+            DEPENDENCY_PREFIX + object_name(other): _start_ids(await self._objects.workload(other)).get(START_ID, "")
+            for other, dependency in self._project.dependencies(name).items()
+            if dependency.get("restart")
+        }
+
     async def _apply_workload(self, document: Document, revision: str, rerun: bool, is_forced: bool) -> None:
         name = document.service
         manifest = copy.deepcopy(document.manifest)
         manifest["spec"]["template"]["metadata"].setdefault("annotations", {})[REVISION] = revision
         existing = await self._objects.workload(name)
         pods = await self._pods(document, revision)
+        recorded = _start_ids(existing)
+        dependencies = await self._dependency_annotations(name)
+        is_forced |= any(recorded.get(key, "") != start_id for key, start_id in dependencies.items())
         if existing is None:
             self._report(f"starting {name}")
             self.started.add(name)
@@ -205,7 +220,9 @@ class Deployer:
                     await self._client.delete(path_of(pod))
                 elif container_status(pod).get("restartCount"):
                     self._project.warnings.append(f"{name} has exited and was restarted. {WRITABLE_LAYER}")
-        manifest["metadata"]["annotations"] = {EXITED: ""}
+        manifest["metadata"]["annotations"] = {**recorded, **dependencies, EXITED: ""}
+        if name in self.started:
+            manifest["metadata"]["annotations"][START_ID] = str(uuid.uuid4())
         await self._client.patch(document.path, manifest, APPLY_PATCH, _APPLY)
 
     async def _pods(self, document: Document, revision: str) -> list[Obj]:
@@ -257,6 +274,12 @@ class Deployer:
             await asyncio.sleep(POLL_SECONDS)
 
 
+def _start_ids(workload: Obj | None) -> dict[str, str]:
+    """Returns the annotations with a workload's own START_ID and those of its dependencies."""
+    annotations = workload["metadata"].get("annotations", {}) if workload else {}
+    return {key: value for key, value in annotations.items() if key == START_ID or key.startswith(DEPENDENCY_PREFIX)}
+
+
 def _new_job(job: Obj) -> Obj:
     """Returns a manifest for a stored Job, without the fields that refer to its UID."""
     spec = copy.deepcopy(job["spec"]) | {"suspend": False}
@@ -264,6 +287,7 @@ def _new_job(job: Obj) -> Obj:
     template = spec["template"]["metadata"]
     template["labels"] = {key: value for key, value in template["labels"].items() if "controller-uid" not in key}
     metadata = {key: job["metadata"][key] for key in ("name", "namespace", "labels")}
+    metadata["annotations"] = _start_ids(job)
     return {"apiVersion": job["apiVersion"], "kind": "Job", "metadata": metadata, "spec": spec}
 
 

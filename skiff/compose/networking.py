@@ -1,11 +1,12 @@
 """Converts the names, ports and networks of a Compose service. No I/O."""
 
+import copy
 import re
 from collections.abc import Iterator
 
 from apimachinery import Obj
 from skiff.compose.containers import compact
-from skiff.compose.documents import SERVICE_LABEL, Document, new_object
+from skiff.compose.documents import ONE_OFF_LABEL, SERVICE_LABEL, Document, new_object
 from skiff.compose.project import Project, object_name
 
 LOCALHOST = "127.0.0.1"
@@ -200,3 +201,7 @@ def network_policies(project: Project, name: str) -> Iterator[Document]:
     spec = {"podSelector": {"matchLabels": selector(name)}, "ingress": rules}
     comment = f"Only services that share a network with {name} can connect to it, except at its published ports."
     yield Document(new_object(project, "NetworkPolicy", object_name(name), spec=spec), comment, name)
+    # The document names no service, since `run` does not apply those of its own. Its pods publish no ports.
+    spec = {"podSelector": {"matchLabels": {ONE_OFF_LABEL: object_name(name)}}, "ingress": copy.deepcopy(rules[:1])}
+    comment = f"Only services that share a network with {name} can connect to its one-off pods."
+    yield Document(new_object(project, "NetworkPolicy", f"{object_name(name)}.run", spec=spec), comment)

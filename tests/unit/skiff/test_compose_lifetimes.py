@@ -11,7 +11,7 @@ from apimachinery import Obj
 from kubeclient.rest import RestClient
 from skiff.commands import compose
 from skiff.compose import anonymous_volumes, lifecycle, manifests, target
-from skiff.compose.documents import PROJECT_LABEL, SERVICE_LABEL, pod_of
+from skiff.compose.documents import ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, pod_of
 from skiff.compose.objects import ProjectObjects, name_of
 from skiff.compose.project import Project
 from skiff.errors import CommandError
@@ -181,3 +181,18 @@ def test_down_deletes_only_the_volumes_that_the_file_declares(
     result = CliRunner().invoke(compose.compose, ["down", *flags.split()], catch_exceptions=False)
     assert store.names(CLAIM) == (["earlier"] if is_deleted else ["data", "earlier"])
     assert ("kubectl delete pvc -n shop earlier" in result.output) == (flags != "--volumes")
+
+
+@pytest.mark.parametrize("is_internal", [False, True])
+async def test_one_off_pods_have_the_ingress_policy_of_their_service_until_down(is_internal: bool) -> None:
+    project = project_of(db={"networks": {"a": None}, "ports": [{"target": 80}]}, web={"networks": {"b": None}})
+    project.model["networks"] = {"a": {"internal": is_internal}}
+    policies = {each.name: each for each in manifests.convert(project) if each.kind == "NetworkPolicy"}
+    peers = policies["db"].manifest["spec"]["ingress"][0]
+    expected = {"podSelector": {"matchLabels": {ONE_OFF_LABEL: "db"}}, "ingress": [peers]}
+    assert policies["db.run"].manifest["spec"] == expected
+    assert not policies["db.run"].service  # `run db` leaves out the documents of db
+    store = Store()
+    store.add(project)
+    await store.down(project)
+    assert store.names("NetworkPolicy") == []

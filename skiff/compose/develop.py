@@ -154,7 +154,10 @@ class Watcher:
             previous, states = states, await self._scan()
             if states == previous:
                 break
-        changes, self._states = watch.changes(self._states, states), states
+        ignored = await asyncio.to_thread(watch.newly_ignored, self._states, states)
+        for synced in self._synced.values():
+            synced.difference_update(ignored)
+        changes, self._states = watch.changes(self._states, states) - ignored, states
         return changes
 
     async def _handle(self, changes: set[Change]) -> set[Rule]:

@@ -53,6 +53,12 @@ def changes(before: FileStates, after: FileStates) -> set[Change]:
     return {change for change, _ in before.items() ^ after.items()}
 
 
+def newly_ignored(before: FileStates, after: FileStates) -> set[Change]:
+    """Returns the files that still exist but are no longer watched. Only for a build is that a change."""
+    gone = before.keys() - after.keys()
+    return {(rule, path) for rule, path in gone if rule.action != "rebuild" and os.path.lexists(path)}
+
+
 def _project_files(project: Project, selection: Selection) -> Iterator[Path]:
     files = *selection.files, *selection.env_files
     yield from files
@@ -90,14 +96,31 @@ def _service_files(project: Project, name: str) -> Iterator[Change]:
             # Containers see these at once, and their own writes would cause endless rebuilds.
             writable = [Path(mount["source"]) for _, mount in project.bind_mounts() if not mount.get("read_only")]
             yield from ((Rule(name), path) for path in _walk(context, [*filters, (context, _rules({}))], writable))
-    # A sync into a bind mount would overwrite its own source.
-    mounted = [Path(mount["source"]) for owner, mount in project.bind_mounts() if owner == name]
     for entry in entries:
         rule = _rule(name, entry)
-        if any(map(rule.source.is_relative_to, mounted)):
+        # A sync must not overwrite its own source, or take its own writes for changes.
+        mounted = _circular_paths(rule, service.get("volumes", ()))
+        if rule.source in mounted:
             rule = rule._replace(target="")
         paths = _walk(rule.source, [*filters, (rule.source, _rules(entry))], mounted if rule.target else ())
         yield from ((rule, path) for path in paths)
+
+
+def _circular_paths(rule: Rule, mounts: Sequence[Obj]) -> list[Path]:
+    """Returns the paths in a sync rule's source to skip, since bind mounts lead its writes back into it."""
+    target = Path(os.path.normpath(Path("/", rule.target)))
+    by_target = {Path(mount["target"]): mount for mount in mounts}
+    innermost = max(filter(target.is_relative_to, by_target), default=None)
+    root = rule.source.resolve()
+    paths = []
+    for path, mount in by_target.items():
+        if mount["type"] == "bind" and path == innermost:
+            paths.append(Path(mount["source"], target.relative_to(path)).resolve())
+        elif mount["type"] == "bind" and path.is_relative_to(target):
+            source = Path(mount["source"]).resolve()
+            if source.is_relative_to(root) or root.is_relative_to(source):
+                paths.append(root / path.relative_to(target))
+    return [rule.source / path.relative_to(root) for path in paths if path.is_relative_to(root)]
 
 
 def _rules(entry: Obj) -> IgnoreRules:

@@ -137,8 +137,8 @@ def test_watch_rules_follow_dockerignore_and_spare_bind_mounts(tmp_path: Path, m
         Path(name).touch()
     Path(".dockerignore").write_text("src/key.py")
     rule = {"action": "sync", "path": f"{tmp_path}/src", "target": "/app", "include": ["**/*.py"], "ignore": ["old/"]}
-    rules = [rule, rule | {"path": f"{tmp_path}/src/bound"}]
-    mount = {"type": "bind", "source": f"{tmp_path}/src/bound"}
+    rules = [rule, rule | {"path": f"{tmp_path}/src/bound", "target": "/app/bound"}]
+    mount = {"type": "bind", "source": f"{tmp_path}/src/bound", "target": "/app/bound"}
     project = project_of(web={"build": {"context": str(tmp_path)}, "develop": {"watch": rules}, "volumes": [mount]})
     synced = {develop.container_path(rule, path) for rule, path in watch.scan(project, Selection()) if rule.target}
     assert synced == {"/app/a.py", "/app/deep/b.py"}

@@ -6,8 +6,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from apimachinery import Obj
-from skiff.compose import develop, execute, lifecycle
+from skiff.compose import develop, execute, lifecycle, watch
 from skiff.compose.documents import SERVICE_LABEL
+from skiff.compose.project import Selection
 from skiff.compose.watch import Rule
 from tests.unit.skiff.test_compose import project_of
 
@@ -78,3 +79,38 @@ async def test_a_volume_gets_each_change_once(volume: Obj, is_kept: bool, monkey
     await watcher._handle({late})  # while no container runs
     await watcher._handle(set())
     assert sync.call_args.args[2] == ({code, late} if is_kept else {code, data, late})
+
+
+@pytest.mark.parametrize(
+    ("bound", "target", "expected"),
+    [
+        (".", "/mnt/src", set()),
+        (".", "/app", {"/app/sub"}),
+        (".", "/mnt/src/sub", set()),
+        ("src/sub", "/app", {"/app/sub"}),
+        ("src/sub", "/", {"/sub"}),
+    ],
+)
+def test_a_bind_mount_prevents_only_a_sync_onto_its_own_source(
+    tmp_path: Path, bound: str, target: str, expected: set[str]
+) -> None:
+    (tmp_path / "src/sub").mkdir(parents=True)
+    entry = {"action": "sync", "path": f"{tmp_path}/src", "target": target}
+    mount = {"type": "bind", "source": str(tmp_path / bound), "target": "/mnt"}
+    states = watch.scan(project_of(app={"develop": {"watch": [entry]}, "volumes": [mount]}), Selection())
+    assert {develop.container_path(rule, path) for rule, path in states if rule.target} == expected
+
+
+async def test_a_newly_ignored_file_is_not_synced(tmp_path: Path) -> None:
+    for name in ("ignored", "removed"):
+        (tmp_path / name).touch()
+    entry = {"action": "sync", "path": str(tmp_path), "target": "/app"}
+    project = project_of(app={"build": {"context": str(tmp_path)}, "develop": {"watch": [entry]}})
+    session = Mock(clock=Mock(monotonic=lambda: 0))
+    watcher = develop.Watcher(session, Mock(project=project), Mock(), Selection(), Mock())
+    watcher._states = await watcher._scan()
+    watcher._synced["app"] = {change for change in watcher._states if change[0].target}
+    (tmp_path / ".dockerignore").write_text("ignored")
+    (tmp_path / "removed").unlink()
+    assert {path.name for _, path in await watcher._next_changes()} == {".dockerignore", "removed"}
+    assert {path.name for _, path in watcher._synced["app"]} == {"removed"}

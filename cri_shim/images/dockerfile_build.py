@@ -171,7 +171,8 @@ class BuildahImageBuilder:
         bases = BaseImages(self._buildah, find_on_node, self.containerd, work_dir, options.pull, registry_flags)
         inputs = BuildInputs(dockerfile, context, options, bases, self.directory)
         version = parse_version(self._buildah("--version"))
-        rewriter = Rewriter(inputs, version, options.build_args, options.platform_args(architecture))
+        storage = os.path.realpath(self.directory)
+        rewriter = Rewriter(inputs, version, options.build_args, options.platform_args(architecture), storage)
         generation = self._generation(dockerfile, context, options)
         try:
             rewritten = rewriter.rewrite(dockerfile.read_text(), options.target, generation)

@@ -106,13 +106,22 @@ class _Stage:
 
 
 class Rewriter:
-    """Rewrites one Dockerfile. `platform_args` has the predefined arguments, such as TARGETARCH."""
+    """Rewrites one Dockerfile. `platform_args` has the predefined arguments, such as TARGETARCH.
+
+    `storage` is the real path of buildah's storage.
+    """
 
     def __init__(
-        self, inputs: Inputs, buildah: versions.Version, build_args: Mapping[str, str], platform_args: Mapping[str, str]
+        self,
+        inputs: Inputs,
+        buildah: versions.Version,
+        build_args: Mapping[str, str],
+        platform_args: Mapping[str, str],
+        storage: str = "/",
     ) -> None:
         self._inputs = inputs
         self._buildah = buildah
+        self._storage = storage
         self._build_args = build_args
         self._globals = {name: build_args.get(name, value) for name, value in platform_args.items()}
         self._sources: list[list[Instruction]] = []
@@ -205,7 +214,7 @@ class Rewriter:
             if not image and base != "scratch":  # a context
                 self._sources[index].insert(1, Instruction(instruction.line, "COPY", (f"--from={base}",), ". /"))
             base, config = image or ("scratch", {})
-            stage = _Stage(workdir=config.get("WorkingDir") or "/")
+            stage = _Stage(workdir=posixpath.join("/", config.get("WorkingDir") or ""))
             stage.environment = dict(entry.partition("=")[::2] for entry in (DEFAULT_PATH, *(config.get("Env") or ())))
             stage.variables = dict(stage.environment)
             stage.user = config.get("User") or ""
@@ -330,11 +339,21 @@ class Rewriter:
                 value = _format_mount(instruction, mount)
             flags.append((name, value))
         if targets and self._buildah < versions.KEEPS_MOUNT_TARGETS:
-            effect = f"removes mount targets from the image, and leaves their parents: {', '.join(targets)}"
-            self._warn(instruction, f"{effect}. If the image needs one of these, mount elsewhere")
+            self._report_removed_paths(instruction, targets)
         if checksums:
             stage.add_cache_key(checksums)
         stage.lines.append(str(replace(instruction, flags=_format_flags(flags))))
+
+    def _report_removed_paths(self, instruction: Instruction, targets: list[str]) -> None:
+        """Old versions remove each target after the step, without the directories that it shares with `storage`."""
+        removed = []
+        for target in targets:
+            rest = posixpath.relpath(target, posixpath.commonpath([target, self._storage]))
+            if rest == ".":
+                self._unsupported.append((instruction.line, f"a mount at {target}, after which the image is empty"))
+            removed.append(target if f"/{rest}" == target else f"/{rest} in place of {target}")
+        effect = f"removes mount targets from the image, and leaves their parents: {', '.join(removed)}"
+        self._warn(instruction, f"{effect}. If the image needs one of these, mount elsewhere")
 
     def _prepare_mount(self, stage: _Stage, instruction: Instruction, mount: dict[str, str]) -> list[str]:
         """Adapts the options of a mount in place, and returns the checksums of the files that it shows."""

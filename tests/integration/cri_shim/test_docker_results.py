@@ -3,6 +3,8 @@
 import asyncio
 import shutil
 import subprocess
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -22,13 +24,26 @@ pytestmark = [
 SHORT = ("two-services", "changed-argument", "allow-list", "writable-mount", "volume-of-the-base")
 
 
+@pytest.fixture
+def storage() -> Iterator[Path]:
+    """Below /var/lib, as on a node: what an old buildah does with a mount at /tmp depends on that."""
+    with tempfile.TemporaryDirectory(prefix="skiff-", dir="/var/lib") as directory:
+        yield Path(directory)
+        unmount_below(Path(directory))
+
+
 @pytest.mark.parametrize(
     "name", [name if name in SHORT else pytest.param(name, marks=pytest.mark.long) for name in CASES]
 )
 async def test_a_sequence_of_builds(
-    shim: Node, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+    shim: Node,
+    name: str,
+    storage: Path,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capfd: pytest.CaptureFixture[str],
 ) -> None:
-    builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
+    builder = BuildahImageBuilder(storage, tmp_path / "run", shim.directory / "root", {})
     loop = asyncio.get_running_loop()
 
     def build(directory: Path, arguments: list[str]) -> tuple[int, str]:

@@ -29,6 +29,18 @@ def requested_images(directory: Path, text: str, *flags: str) -> set[str]:
     return names
 
 
+def test_an_old_buildah_does_not_empty_the_image_or_remove_another_path_in_silence() -> None:
+    def warnings(target: str, version: tuple[int, int] = (1, 28)) -> list[str]:
+        inputs = cast(Any, SimpleNamespace(is_context=lambda _: False, image=lambda *_: BaseImage("id", {})))
+        text = f"FROM base\nRUN --mount=type=tmpfs,target={target} true"
+        return Rewriter(inputs, version, {}, {}, "/home/me/builds").rewrite(text).warnings
+
+    with pytest.raises(ValueError, match="a mount at /home/me, after which the image is empty"):
+        warnings("/home/me")
+    assert "/app in place of /home/app" in warnings("/home/app")[0]
+    assert not warnings("/home/me", (1, 43))
+
+
 def test_the_images_that_a_dockerfile_needs(tmp_path: Path) -> None:
     text = """
         ARG GO="1.26"

@@ -222,7 +222,7 @@ def test_one_command_brings_it_back_after_a_power_loss(site: Site) -> None:
         old.lose_power()
     assert "pass --yes" in skiff(site.a, "volumes", "failover", old.name, code=1)
     assert f"skiff volumes failover {old.name}" in skiff(site.a, "status", "--timeout=120s", code=1)
-    [reported] = re.findall(r"replica of (\S+),", skiff(site.a, "volumes", "failover", old.name, "--yes"))
+    [reported] = re.findall(r"replica on node \w+ of (\S+Z)", skiff(site.a, "volumes", "failover", old.name, "--yes"))
     site.check_intact(new)
     begun_before = sum(float(time) < timestamps.parse(reported) for time in commits)
     kept = int(site.query("select count(*) from pgbench_history"))

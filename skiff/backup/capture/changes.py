@@ -9,7 +9,7 @@ import fcntl
 import os
 import shutil
 import stat
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,13 +54,15 @@ class StagedChanges:
     """A local copy of what has changed in a volume. All methods raise CaptureError or OSError.
 
     `copied` has the entries that the earlier copy is known to contain. `directory` must not exist yet.
+    The `excluded` directories count as empty.
     """
 
     #: What the volume contained, after `finish`.
     captured: Scan
 
-    def __init__(self, volume: Path, copied: Mapping[str, Entry], directory: Path, budget: SpaceBudget) -> None:
+    def __init__(self, volume: Path, copied: Mapping[str, Entry], directory: Path, budget: SpaceBudget, excluded: Collection[str] = ()) -> None:
         self.volume = volume
+        self.excluded = excluded
         self.directory = directory
         self._copied = copied
         self._budget = budget

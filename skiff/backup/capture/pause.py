@@ -94,7 +94,7 @@ def _mapped_by(pids: Iterable[int], *tolerated: type[OSError]) -> frozenset[int]
 def _scan_group(group: Sequence[StagedChanges], mapped: frozenset[int], check_time: Callable[[], None]) -> list[Scan]:
     scans: list[Scan] = []
     for changes in group:
-        scans.append(scan(changes.volume, mapped, check_time, scans))
+        scans.append(scan(changes.volume, mapped, check_time, scans, changes.excluded))
     return scans
 
 
@@ -126,7 +126,8 @@ def capture(group: Sequence[StagedChanges], find_writers: Callable[[], tuple[Wri
         scans = _scan_group(group, mapped, check_time)
         pairs = list(zip(group, scans, strict=True))
         is_current = all(changes.update(current, check_time) for changes, current in pairs)
-        if not is_current or any(scan(c.volume, mapped, check_time).digest != s.digest for c, s in pairs):
+        digests = (scan(c.volume, mapped, check_time, excluded=c.excluded).digest for c in group)
+        if not is_current or any(digest != s.digest for digest, s in zip(digests, scans, strict=True)):
             raise CaptureError("something other than its running pods wrote to it")
     seconds = clock.monotonic() - started
     for changes, current in pairs:

@@ -4,7 +4,7 @@ import errno
 import os
 import stat
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -116,15 +116,16 @@ def scan(
     mapped_inodes: frozenset[int],
     check_time: Callable[[], None] = lambda: None,
     others: Iterable[Scan] = (),
+    excluded: Collection[str] = (),
 ) -> Scan:
     """Reads the metadata of everything in a volume, in the memory that the `others` leave.
 
-    Raises CaptureError, OSError.
+    See `walk` for `excluded`. Raises CaptureError, OSError.
     """
     now = filesystem_time_ns(volume.parent)
     result = Scan(RacyWindow(now - SETTLE_NS, now + MAX_SCAN_SECONDS * 10**9, mapped_inodes))
     memory = used = sum(other.memory_bytes for other in others)
-    for path, info in walk(volume):
+    for path, info in walk(volume, excluded):
         check_time()
         if not path and not stat.S_ISDIR(info.st_mode):  # as when a pool has just imported its files
             raise CaptureError("it was replaced while it was read; try again")
@@ -143,10 +144,11 @@ def scan(
     return result
 
 
-def walk(volume: Path) -> Iterator[tuple[str, os.stat_result]]:
+def walk(volume: Path, excluded: Collection[str] = ()) -> Iterator[tuple[str, os.stat_result]]:
     """Yields a volume's entries, parents first, without following links. Raises CaptureError, OSError.
 
-    Leaves out sockets, as restic does, and the contents of directories whose paths exceed MAX_PATH_BYTES.
+    Leaves out sockets, as restic does, and the contents of directories whose paths are `excluded` or
+    exceed MAX_PATH_BYTES.
     """
     check_time = time_limit(MAX_SCAN_SECONDS, "listing its files takes more than an hour")
     yield "", volume.lstat()
@@ -162,7 +164,7 @@ def walk(volume: Path) -> Iterator[tuple[str, os.stat_result]]:
         pending.append((prefix, subdirectories))
         check_time()
         for name, info in _list_directory(volume, directory):
-            if stat.S_ISDIR(info.st_mode) and not _is_too_long(prefix + name):
+            if stat.S_ISDIR(info.st_mode) and not _is_too_long(prefix + name) and prefix + name not in excluded:
                 subdirectories.append(name)
             if not stat.S_ISSOCK(info.st_mode):
                 yield prefix + name, info

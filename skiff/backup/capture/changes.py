@@ -60,7 +60,14 @@ class StagedChanges:
     #: What the volume contained, after `finish`.
     captured: Scan
 
-    def __init__(self, volume: Path, copied: Mapping[str, Entry], directory: Path, budget: SpaceBudget, excluded: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        volume: Path,
+        copied: Mapping[str, Entry],
+        directory: Path,
+        budget: SpaceBudget,
+        excluded: Collection[str] = (),
+    ) -> None:
         self.volume = volume
         self.excluded = excluded
         self.directory = directory

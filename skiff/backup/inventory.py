@@ -8,8 +8,10 @@ import httpx
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
+from component_base.clock import SystemClock
 from contracts.volumes import VOLUMES
 from kubeclient.drain import is_finished
+from kubeclient.events import EventCorrelator
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
@@ -57,6 +59,17 @@ def pod_pvc_keys(pod: Obj) -> list[str]:
 def claim_path(claim: str) -> str:
     namespace, _, name = claim.partition("/")
     return f"/api/v1/namespaces/{path_segment(namespace)}/persistentvolumeclaims/{path_segment(name)}"
+
+
+async def warn_about_claim(node: str, claim: str, reason: str, message: str, client: RestClient) -> None:
+    """Creates a Warning Event about the PVC NAMESPACE/NAME."""
+    namespace, _, name = claim.partition("/")
+    reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": namespace, "name": name}
+    with tolerate(403, 404):  # a worker may only read the PVCs of its pods
+        reference["uid"] = (await client.get(claim_path(claim)))["metadata"].get("uid", "")
+    correlator = EventCorrelator("skiff-backup", node)
+    if correlated := correlator.correlate(reference, "Warning", reason, message, SystemClock().now()):
+        await client.create(f"/api/v1/namespaces/{path_segment(namespace)}/events", correlated[0])
 
 
 async def bound_volumes(config: ClusterSettings, pods: list[Obj], client: RestClient) -> list[Obj]:

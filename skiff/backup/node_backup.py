@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from component_base.rpc import RpcError
 from component_base.suggested_commands import shell_command
 from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import datastore, file_move_journal, hooks, images, inventory, worker_passwords
+from skiff.backup import catalog, datastore, file_move_journal, hooks, images, inventory, worker_passwords
 from skiff.backup.archive import CONFIG_FILE, DROP_INS, MANIFESTS
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, RUN_TAG, VOLUME_TAG, NodeBackup, VolumeBackup
 from skiff.backup.restic import Restic
@@ -79,7 +80,7 @@ class BackupRun:
         config = self._config
         layout = self._layout
         started = SystemClock().now()
-        trusted = [] if self._request.reads_all else [snapshot["id"] for snapshot in self._restic.snapshots()]
+        snapshots = self._restic.snapshots()
         has_datastore = config.role == "control-plane"
         if has_datastore:
             summary = datastore.save(config, layout, staging / CLUSTER_FILE, self._progress)
@@ -90,7 +91,7 @@ class BackupRun:
         trashed = {entry.volume: entry.path.name for entry in self._volumes.trashed() if entry.reason == DELETED}
         claims = self._local_volumes(inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods)))
         generations = {name: self._generation(name) for name in claims}
-        stored = self._store_volumes(claims, pods, trusted)
+        stored = self._store_volumes(claims, pods, snapshots)
         for name, volume in stored.items():
             stored[name] = replace(volume, generation=generations[name], trashed=trashed.get(name, ""))
             if self._generation(name) != generations[name]:
@@ -140,7 +141,7 @@ class BackupRun:
             return 0
 
     def _store_volumes(
-        self, claims: Mapping[str, str], pods: Sequence[Obj], trusted_snapshots: list[str]
+        self, claims: Mapping[str, str], pods: Sequence[Obj], snapshots: Sequence[Obj]
     ) -> dict[str, VolumeBackup]:
         """Stores the volumes by namespace, so that no tenant's hooks or files affect another's backup."""
         config, layout = self._config, self._layout
@@ -156,7 +157,8 @@ class BackupRun:
                 f"incarnation={self._request.incarnation}",
                 *self._run_tags,
             ],
-            trusted_snapshots=trusted_snapshots,
+            trusted_snapshots=[] if self._request.reads_all else [snapshot["id"] for snapshot in snapshots],
+            earlier_volumes={name for part in catalog.parse(snapshots) for name in part.volumes},
             list_pods=self._list_pods,
             report=self._progress,
             problems=self.problems,
@@ -177,7 +179,16 @@ class BackupRun:
                 self.problems += hooks.run_backup_hooks(hooks.POST, hook_pods, config, layout, self._progress)
         for warning in self.warnings:
             self._progress(f"warning: {warning}")
+        for name, reason in uploader.full_reads.items():
+            if "/" in claims[name]:  # otherwise its PVC is unknown
+                self._record_full_read(claims[name], reason)
         return stored
+
+    def _record_full_read(self, claim: str, reason: str) -> None:
+        message = f"The backup read all files again: {reason}"
+        request = partial(inventory.warn_about_claim, self._config.node_name, claim, "BackupReadAllFiles", message)
+        with suppress(CommandError):  # the backup is complete without it
+            inventory.call_api(self._config, self._layout, request)
 
     def _has_directory(self, name: str, claim: str) -> bool:
         path = self._volumes.directory / name

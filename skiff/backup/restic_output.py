@@ -98,9 +98,14 @@ def pattern_for(path: str) -> str:
     return escaped.replace("\ufffd", "[\ufffd]")
 
 
+def argument_bytes(path: str) -> int:
+    """Returns the room that a flag with this path's pattern takes on a command line."""
+    return len(pattern_for(path).encode()) + 20
+
+
 def fit_command_line(paths: list[str]) -> list[str]:
     """Replaces the deepest paths by their directories until their patterns fit on a command line."""
-    while sum(len(pattern_for(path).encode()) + 20 for path in paths) > MAX_ARGUMENT_BYTES:
+    while sum(map(argument_bytes, paths)) > MAX_ARGUMENT_BYTES:
         depth = max(path.count("/") for path in paths)
         paths = sorted({"/".join(path.split("/")[:depth]) for path in paths})
     return paths

@@ -1,26 +1,23 @@
 """Stores the volumes of one namespace in a restic repository, each as of one moment if that is possible."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
-from itertools import islice
 from pathlib import Path
 
-import msgspec
 from msgspec.structs import replace
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
-from component_base.durability import write_private
 from contracts import pod_pause
 from contracts.local_path_volumes import VOLUME_NAME
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import file_move_journal, inventory, pause_policy
+from skiff.backup import file_move_journal, inventory, parent_snapshots, pause_policy
 from skiff.backup.capture import pause
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
-from skiff.backup.capture.scan import CaptureError, Entry, RacyWindow, Scan, filesystem_time_ns, scan, walk
+from skiff.backup.capture.scan import CaptureError, Entry, Scan, filesystem_time_ns, scan, walk
 from skiff.backup.catalog import MAX_BYTES, Consistency, VolumeBackup
 from skiff.backup.restic import Restic, ResticError
 from skiff.backup.restic_output import listed_name
@@ -28,18 +25,9 @@ from skiff.backup.volume_data import SCRATCH
 from skiff.node.config.settings import Layout
 from skiff.sized_volumes.pool import Pool
 
-#: With more files whose timestamps cannot be trusted, the whole volume is read again.
-MAX_EXCLUDED_FILES = 200
 #: A namespace that stalls restic must not keep the others from being saved.
 BASE_TIMEOUT_SECONDS, MIN_BYTES_PER_SECOND = 3600.0, 50_000
 MAX_UNALLOCATED_BYTES, MAX_SPARSE_SECONDS = 1 << 40, 12 * 3600.0
-
-
-class _Parent(msgspec.Struct):
-    """A volume's previous snapshot, and the files in it that may be out of date despite their timestamps."""
-
-    snapshot: str
-    racy: RacyWindow
 
 
 @dataclass
@@ -74,8 +62,12 @@ class VolumeUploader:
     trusted_snapshots: list[str]
     list_pods: Callable[[], Sequence[Obj]]
     report: Callable[[str], None]
+    #: The volumes that the repository has a backup of.
+    earlier_volumes: Collection[str] = ()
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    #: By volume, why its unchanged files were read too.
+    full_reads: dict[str, str] = field(default_factory=dict)
     #: The limits of the current namespace.
     _started: float = 0.0
     _deadline: float = 0.0
@@ -198,17 +190,16 @@ class VolumeUploader:
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
             return self._back_up(copy.path.parent, [copy.path.name], parent, exclude)
 
-        parent, racy_files = self._find_parent(record, copy.path)
-        if racy_files:  # restic cannot be told to read single files again, so it gets a parent without them
-            parent = run(parent, racy_files)[0] if len(racy_files) <= MAX_EXCLUDED_FILES else ""
+        parent, racy_batches = self._find_parent(record, copy.path)
+        for batch in racy_batches:  # each pass reads the files that the one before has left out
+            parent = run(parent, batch)[0]
         copy.snapshot, copy.error = run(parent)
         if parent and copy.error:  # restic also complains about data that the parent has lost, and stores them again
             copy.snapshot, copy.error = run(copy.snapshot)
         if can_be_parent:
             self.trusted_snapshots.append(copy.snapshot)
             racy = replace(copy.before.window, until_ns=filesystem_time_ns(copy.path.parent))
-            with suppress(OSError):  # the disk may be full
-                write_private(record, msgspec.json.encode(_Parent(copy.snapshot, racy)))
+            parent_snapshots.save(record, parent_snapshots.Parent(copy.snapshot, racy))
 
     def _back_up(
         self, directory: Path, names: Sequence[str], parent: str = "", exclude: Sequence[str] = ()
@@ -219,16 +210,16 @@ class VolumeUploader:
             raise CaptureError("its namespace's volumes take too long to read")
         return self.restic.backup(directory, names, self.host, self.tags, parent, exclude, timeout)
 
-    def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[str]]:
-        """Returns the volume's previous snapshot, if any, and the files that restic would wrongly take from it."""
+    def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[list[str]]]:
+        """Returns the volume's previous snapshot, if any, and batches of the files that are not to be taken from it."""
         try:
-            parent = msgspec.json.decode(record.read_bytes(), type=_Parent)
-        except (OSError, msgspec.DecodeError):
+            parent = parent_snapshots.load(record, self.trusted_snapshots)
+            return parent.snapshot, parent_snapshots.exclusion_batches(volume.name, walk(volume), parent.racy)
+        except parent_snapshots.FullReadError as error:
+            if record.exists() or volume.name in self.earlier_volumes:
+                self.full_reads[volume.name] = str(error)
+                self.report(f"all files of {self._title([volume.name])} are read again: {error}")
             return "", []
-        if not any(snapshot.startswith(parent.snapshot) for snapshot in self.trusted_snapshots):
-            return "", []
-        racy = (f"{volume.name}/{path}" for path, info in walk(volume) if parent.racy.covers(Entry.from_stat(info)))
-        return parent.snapshot, list(islice(racy, MAX_EXCLUDED_FILES + 1))
 
     def _capture(self, copies: Sequence[_LiveCopy]) -> dict[str, VolumeBackup]:
         names = [copy.path.name for copy in copies]

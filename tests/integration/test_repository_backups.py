@@ -6,6 +6,7 @@
 import fcntl
 import mmap
 import os
+import re
 import shlex
 import shutil
 import time
@@ -24,7 +25,7 @@ from contracts.backup_manifests import Manifest
 from contracts.volume_records import Repair, VolumeRecord
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import hooks
+from skiff.backup import hooks, restic_output
 from skiff.backup.capture import scan
 from skiff.backup.capture.pause import Writers
 from skiff.backup.node_backup import BackupRun
@@ -194,6 +195,35 @@ def test_writes_through_a_mapping_are_not_lost(node: Node, monkeypatch: pytest.M
         node.lose_and_restore(f"--snapshot={backup.id}", "--skip-volume=b/data")
         assert file.read_bytes()[0] == expected
     assert not node.b.exists()
+
+
+def test_files_that_arrive_during_a_backup_make_the_next_read_no_others(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    remove_tree(node.b)
+    monkeypatch.setattr(restic_output, "MAX_ARGUMENT_BYTES", 6000)  # for two batches
+    new = [node.a / f"$new {number} " for number in range(250)]
+    while_read(monkeypatch, lambda: [file.write_text("new") for file in new if not file.exists()], list)
+    node.back_up()
+    run, read = Restic._run, list[int]()
+
+    def count_read_files(restic: Restic, *arguments: str, **options: Any) -> Any:
+        result = run(restic, *arguments, **options)
+        if arguments[-1] == "pvc-a":
+            read.extend(map(int, re.findall(rb'"files_(?:new|changed)":(\d+)', result.stdout)))
+        return result
+
+    monkeypatch.setattr(Restic, "_run", count_read_files)
+    node.back_up()
+    assert sum(read) == len(new)
+    assert {f"/pvc-a/{file.name}" for file in new} < set(node.restic.ctimes(node.backups()[-1].volumes[0].snapshot))
+    assert not node.cluster.api.objects["events"]
+
+    next(node.layout.backup_cache.glob("*/parents/pvc-a")).unlink()
+    node.back_up()
+    (event,) = node.cluster.api.objects["events"]
+    assert (event["involvedObject"]["name"], event["reason"]) == ("data", "BackupReadAllFiles")
+    assert "no record" in event["message"]
 
 
 def test_inconsistent_backups_are_marked_and_expire_no_consistent_one(

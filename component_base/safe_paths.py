@@ -57,6 +57,42 @@ def open_beneath(root: str | os.PathLike[str], names: Sequence[str], mkdir_mode:
     return current_fd
 
 
+@contextlib.contextmanager
+def pinned_directory(
+    root: str | os.PathLike[str], names: Sequence[str], mkdir_mode: int | None = None
+) -> Iterator[Path]:
+    """Like `open_beneath`, but yields a path that leads this process to that directory, even if it is replaced.
+
+    Raises NotADirectoryError for a symlink, too.
+    """
+    try:
+        descriptor = open_beneath(root, [*names, "."], mkdir_mode)
+    except OSError as error:
+        if error.errno == errno.ELOOP:
+            raise NotADirectoryError(errno.ENOTDIR, "a symbolic link is not followed", error.filename) from error
+        raise
+    try:
+        yield Path(f"/proc/self/fd/{descriptor}")
+    finally:
+        os.close(descriptor)
+
+
+@contextlib.contextmanager
+def private_directory(parent: Path, name: str) -> Iterator[Path]:
+    """Creates and pins a directory that only this user can enter, in one where others could swap it for their own."""
+    (parent / name).mkdir(0o700)
+    with pinned_directory(parent, [name]) as directory:
+        # Compared with a new file, since NFS may map our UID, and FAT has neither owners nor modes.
+        probe = os.open(directory / "probe", os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        found, expected = directory.stat(), os.fstat(probe)
+        os.close(probe)
+        (directory / "probe").unlink()
+        is_ours = found.st_uid == expected.st_uid and bool(found.st_mode & 0o077) <= bool(expected.st_mode & 0o077)
+        if not is_ours or os.listdir(directory):
+            raise PermissionError(errno.EPERM, "another user has replaced it", name)
+        yield directory
+
+
 def open_no_symlinks(
     path: str | os.PathLike[str], untrusted_depth: int, flags: int, mode: int = 0o666, mkdir_mode: int | None = None
 ) -> int:

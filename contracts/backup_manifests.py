@@ -6,7 +6,7 @@ the datastore takes those back in time. See docs/decisions/0061-backup-manifests
 
 from typing import ClassVar
 
-from contracts.storage_operations import GROUP, VERSION
+from contracts.storage_operations import GROUP, VERSION, HostPath
 from contracts.volume_records import JsonStruct
 from kubeclient.views import Meta
 
@@ -19,6 +19,10 @@ ID_LENGTH = 12
 DAMAGED = "damaged"
 #: The defect of a part that was written while its repository could not be checked or repaired.
 UNCHECKED = "repository-check-failed"
+#: Among the excluded directories of a volume: all of it.
+WHOLE_VOLUME = "."
+#: The limits for one volume, since a manifest must fit into the API and on restic's command line.
+MAX_EXCLUDED_PATHS, MAX_EXCLUDED_BYTES = 30, 1000
 
 
 class ManifestNode(JsonStruct, frozen=True, kw_only=True):
@@ -86,6 +90,26 @@ class ManifestVolume(JsonStruct, frozen=True, kw_only=True):
     allocatedBytes: int = 0
     #: Its size with the holes of sparse files.
     apparentBytes: int = 0
+    #: The directories in it whose content was left out at its owner's request. A dot stands for the whole volume.
+    excluded: tuple[str, ...] = ()
+    #: Whether it had no files.
+    empty: bool = False
+    #: Set if it is a directory of a host, and no PersistentVolume. Its name is then derived from the path.
+    hostPath: HostPath | None = None
+
+    @property
+    def label(self) -> str:
+        """NAMESPACE/PVC or NODE:DIRECTORY, as commands take it."""
+        return str(self.hostPath or self.claim)
+
+    @property
+    def title(self) -> str:
+        return self.label if self.hostPath else f"PVC {self.claim}"
+
+    @property
+    def is_expected(self) -> bool:
+        """Whether the control plane knew of it, and not only its node."""
+        return bool(self.uid or self.hostPath)
 
 
 class Manifest(JsonStruct, frozen=True, kw_only=True):
@@ -113,9 +137,11 @@ class Manifest(JsonStruct, frozen=True, kw_only=True):
     cycle: int = 0
     #: The value of the tag skiff-run on its snapshots.
     run: str = ""
+    #: Set if `skiff rollback` has saved the volumes of only this namespace. Such a backup is never a default.
+    namespace: str = ""
     #: Each node's part.
     nodes: tuple[ManifestNode, ...] = ()
-    #: Each `standard` and `sized` volume, also those that could not be backed up.
+    #: Each `standard` and `sized` volume and each included host directory, also those that could not be backed up.
     volumes: tuple[ManifestVolume, ...] = ()
 
     @property

@@ -8,6 +8,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 CLASS = "skiff.dev/load-balancer"
 #: On a Service with an IP from the pool: the node that announces the IP.
 ANNOUNCING_NODE_ANNOTATION = "load-balancer.skiff.dev/node"
+#: On a restored Service: the pool addresses that it gets if they are free, separated by commas.
+PREFERRED_IPS_ANNOTATION = "load-balancer.skiff.dev/preferred-ips"
 #: The condition of a Service that says whether it has an address.
 READY_CONDITION = "LoadBalancerReady"
 MAX_ADDRESSES = 65536

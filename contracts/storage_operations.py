@@ -41,6 +41,7 @@ OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 FAILOVER_TAINT_VALUE = "skiff-failover"
 
 _VolumeName = Annotated[str, msgspec.Meta(pattern=f"^{VOLUME_NAME.pattern}$")]
+_AbsolutePath = Annotated[str, msgspec.Meta(pattern="^(/[^/]+)+$", max_length=1000)]
 _Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
@@ -148,6 +149,32 @@ class Operation(JsonStruct, frozen=True, kw_only=True):
         return AUTOMATIC_LABEL in self.metadata.labels
 
 
+class HostPath(JsonStruct, frozen=True, kw_only=True):
+    """A directory of a node, such as that of a hostPath or `local` volume."""
+
+    #: The name of the Node.
+    node: str
+    #: The directory, as pods name it.
+    path: _AbsolutePath
+    #: Where that led when it was included, if it has symbolic links. It is not backed up while it leads elsewhere.
+    realPath: Annotated[str, msgspec.Meta(max_length=1000)] = ""
+    #: The mount points that held it then. It is neither backed up nor restored while one of them is not mounted.
+    mounts: Annotated[tuple[_AbsolutePath, ...], msgspec.Meta(max_length=10)] = ()
+    #: Whether it needs no backup. It may be inside a directory that is included.
+    exclude: bool = False
+
+    @property
+    def real(self) -> str:
+        return self.realPath or self.path
+
+    def contains(self, path: str) -> bool:
+        """Returns whether a normalized path on its node is this directory, or below it."""
+        return f"{path}/".startswith((f"{self.path}/", f"{self.real}/"))
+
+    def __str__(self) -> str:
+        return f"{self.node}:{self.path}"
+
+
 class ScheduleSpec(JsonStruct, frozen=True, kw_only=True):
     """Where and when all nodes are backed up. The password and storage credentials stay on the control-plane nodes."""
 
@@ -178,6 +205,8 @@ class ScheduleSpec(JsonStruct, frozen=True, kw_only=True):
     shareStorageCredentials: bool = False
     #: Whether no scheduled backup starts.
     suspend: bool = False
+    #: The directories of nodes that are backed up besides the `standard` and `sized` volumes, or that need no backup.
+    hostPaths: tuple[HostPath, ...] = ()
 
     def next_cron_time(self, after: float) -> float:
         """Returns the next time of the cron expression, in seconds since the epoch. Raises ValueError."""

@@ -21,7 +21,7 @@ from component_base.suggested_commands import shell_command
 
 COMMAND_NAMES = (
     "up", "down", "delete", "dev", "envtest", "upgrade", "install", "uninstall", "status", "doctor", "logs", "backup",
-    "restore", "certs", "image", "kubeconfig", "token", "join", "node", "dashboard", "addons", "service",
+    "restore", "rollback", "certs", "image", "kubeconfig", "token", "join", "node", "dashboard", "addons", "service",
     "volumes", "import", "config", "manifests", "cluster", "completion", "support-bundle", "alerts", "compose",
 )  # fmt: skip
 #: MODULE:FUNCTION of each command that has no module of its own name. Commands are imported lazily, so that `skiff

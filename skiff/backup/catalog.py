@@ -12,6 +12,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from contracts.backup_manifests import WHOLE_VOLUME
 from contracts.local_path_volumes import VOLUME_NAME
 from contracts.volume_records import Generation
 
@@ -61,11 +62,20 @@ class VolumeBackup(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     apparent_bytes: _Bytes = 0
     #: The last entry of the node's trash that had this volume as a deleted one.
     trashed: Annotated[str, msgspec.Meta(pattern=r"\A([0-9]{1,11}\.deleted\.[-a-z0-9]{1,63})?\Z")] = ""
+    #: See `ManifestVolume.excluded`.
+    excluded: tuple[str, ...] = ()
+    is_empty: bool = False
 
     def __str__(self) -> str:
-        return (self.flaw or self.consistency.value) + (
-            f";paused={self.pause_seconds:g}s" if self.pause_seconds else ""
-        )
+        if self.is_excluded:
+            return "excluded"
+        pause = f";paused={self.pause_seconds:g}s" if self.pause_seconds else ""
+        return (self.flaw or self.consistency.value) + pause + (";exclusions" if self.excluded else "")
+
+    @property
+    def is_excluded(self) -> bool:
+        """Whether its snapshot has only an empty directory."""
+        return WHOLE_VOLUME in self.excluded
 
     @property
     def is_complete(self) -> bool:
@@ -102,6 +112,8 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
     defects: frozenset[str] = frozenset()
 
     def tags(self) -> list[str]:
+        # An earlier version would restore a volume with exclusions as if it were whole.
+        hidden = {name for name in self.volumes if self.volume(name).excluded or not VOLUME_NAME.fullmatch(name)}
         return [
             NODE_TAG,
             f"cluster={self.cluster_id}",
@@ -110,10 +122,11 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
             "interval=0",  # after a downgrade, earlier versions must neither expire it nor let it displace others
             f"volumes={self.volumes_snapshot}",
             *(["datastore"] if self.has_datastore else []),
-            *(f"{volume}={claim}" for volume, claim in self.volumes.items()),
+            *(f"{volume}={claim}" for volume, claim in self.volumes.items() if volume not in hidden),
             *(
                 f"{name}.{key}={value}"
                 for name, volume in self.stored.items()
+                if name not in hidden
                 for key, value in msgspec.to_builtins(volume).items()
             ),
             *(f"defect={defect}" for defect in sorted(self.defects)),
@@ -158,7 +171,7 @@ def _parse_volumes(tags: Mapping[str, str]) -> dict[str, VolumeBackup]:
     fields: dict[str, dict[str, str]] = {}
     for tag, value in tags.items():
         name, _, key = tag.partition(".")
-        if key and VOLUME_NAME.fullmatch(name):
+        if key not in ("", "excluded") and VOLUME_NAME.fullmatch(name):
             fields.setdefault(name, {})[key] = value
     volumes = {}
     for name, values in fields.items():

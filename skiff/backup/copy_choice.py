@@ -9,7 +9,7 @@ from enum import Enum, StrEnum, auto
 
 from apimachinery import timestamps
 from contracts.backup_manifests import ID_LENGTH, UNCHECKED, Manifest, ManifestVolume
-from skiff.backup import manifests
+from skiff.backup import exclusions, manifests
 from skiff.backup.catalog import Consistency
 from skiff.errors import CommandError
 
@@ -62,6 +62,12 @@ class Candidate:
     is_unrecorded: bool = False
     #: A backup's entry for each PVC.
     entries: tuple[ManifestVolume, ...] = ()
+    #: Whether it is taken only if the owner names it; see `Manifest.namespace`.
+    needs_request: bool = False
+
+    @property
+    def excluded(self) -> tuple[str, ...]:
+        return tuple(path for entry in self.entries for path in entry.excluded)
 
     @property
     def short_name(self) -> str:
@@ -81,6 +87,7 @@ class Candidate:
     def __str__(self) -> str:
         title = f"backup {self.short_name}" if self.kind == Kind.BACKUP else f"the {self.kind} on node {self.node}"
         notes = [f"by node {self.node}" if self.is_legacy else "", self.flaw, self.unavailable]
+        notes += [f"without {exclusions.describe(e.excluded)} of {e.label}" for e in self.entries if e.excluded]
         time = f" of {timestamps.format(self.time)}" if self.time else ""
         return title + time + (f" ({', '.join(filter(None, notes))})" if any(notes) else "")
 
@@ -145,6 +152,7 @@ def in_backups(backups: Iterable[Manifest], claims: Mapping[str, str], unavailab
                 flaw=worst.flaw or ("" if worst.consistency == Consistency.CONSISTENT else worst.consistency.value),
                 unavailable=unavailable,
                 entries=entries,
+                needs_request=bool(manifest.namespace),
             )
             candidates.append(candidate)
     return candidates
@@ -155,7 +163,9 @@ def _find_entry(manifest: Manifest, name: str, claim: str) -> ManifestVolume | N
     named, claimed = manifest.volume(name), [entry for entry in manifest.volumes if claim and entry.claim == claim]
     if manifest.is_legacy:
         return named or (claimed[0] if len(claimed) == 1 else None)
-    if named and not named.uid and manifest.node(named.node).worker:  # it can report any deleted volume as its own
+    if (
+        named and not named.is_expected and manifest.node(named.node).worker
+    ):  # it can report any deleted volume as its own
         named = None
     return next((entry for entry in claimed if entry.claimUid), named)
 
@@ -165,8 +175,11 @@ def choose(candidates: Sequence[Candidate], volumes: tuple[str, ...], goal: Goal
 
     Raises NoCopyError, or DoubtfulChoiceError if the owner may well want another copy than the newest.
     """
+    candidates = [c for c in candidates if not c.needs_request or _has_name(c, requested)]
     histories = {key: _newest_first([c for c in candidates if c.volumes == key]) for key in _keys(candidates)}
     chosen = _find(histories, requested) if requested else _default(histories, volumes, goal)
+    if chosen.excluded and not requested:
+        chosen = _prefer_whole(chosen, histories[chosen.volumes], goal)
     own = histories.pop(chosen.volumes)
     newer = [candidate for candidate in own[: own.index(chosen)] if candidate.kind != Kind.LIVE]
     return Choice(chosen, newer, [history[0] for key, history in histories.items() if key != volumes])
@@ -249,6 +262,17 @@ def _default(histories: _Histories, volumes: tuple[str, ...], goal: Goal) -> Can
     return _best(others[0])
 
 
+def _prefer_whole(backup: Candidate, history: Sequence[Candidate], goal: Goal) -> Candidate:
+    """Keeps a backup with exclusions from displacing a replica, which may be the only copy of what is excluded."""
+    replica = next((candidate for candidate in history if candidate.kind == Kind.REPLICA), None)
+    if replica is None or any(candidate.kind == Kind.LIVE for candidate in history):
+        return backup
+    is_recent = abs(backup.time - replica.time) <= MAX_REPLICA_LAG_SECONDS
+    if goal != Goal.OVERWRITE and is_recent and not (replica.flaw or replica.unavailable):
+        return replica
+    raise DoubtfulChoiceError("only its replica has what its backup excludes", [backup, replica])
+
+
 def _is_settled(other: Sequence[Candidate], own: Sequence[Candidate]) -> bool:
     """Returns whether the owner has restored the PVC since it had another volume, and the result was backed up."""
     last = max(candidate.sequence for candidate in other)
@@ -310,7 +334,7 @@ def since_downgrade(backups: Sequence[Manifest]) -> Manifest | None:
 def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --snapshot") -> Manifest:
     """Returns the backup whose datastore a restore takes by default. Raises CommandError if the owner has to choose."""
     hint = f"{advice}; `skiff backup list` shows them"
-    ordered = sorted(backups, key=lambda backup: (backup.sequence, backup.time))
+    ordered = sorted((b for b in backups if not b.namespace), key=lambda backup: (backup.sequence, backup.time))
     if not ordered:
         raise CommandError("the repository has no such backup; `skiff backup list` shows what it has")
     if len({backup.clusterId for backup in ordered}) > 1:

@@ -12,9 +12,9 @@ from apimachinery import Obj
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from contracts import applysets
 from diagnostics.why.objects import field
-from skiff.backup.namespace_restore_plan import CRDS, SavedObject
+from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 
-_HELM_NAMESPACE = "meta.helm.sh/release-namespace"
+HELM_NAMESPACE = "meta.helm.sh/release-namespace"
 
 
 def helm_release(saved: SavedObject) -> str:
@@ -32,12 +32,12 @@ def rewrite(copies: Sequence[SavedObject], old: str, new: str) -> None:
         if (old_id := field(saved.body, "metadata.labels", {}).get(applysets.ID))
     }
     for saved in copies:
-        if saved.resource == CRDS:  # both namespaces use the same one
+        if not saved.namespace and saved.resource not in ("namespaces", VOLUMES):  # both namespaces use the same one
             continue
         metadata = saved.body["metadata"]
         labels, annotations = field(metadata, "labels", {}), field(metadata, "annotations", {})
-        if annotations.get(_HELM_NAMESPACE) == old:
-            annotations[_HELM_NAMESPACE] = new
+        if annotations.get(HELM_NAMESPACE) == old:
+            annotations[HELM_NAMESPACE] = new
         for key in (applysets.ID, applysets.PART_OF):
             if (new_id := applyset_ids.get(labels.pop(key, None))) and metadata.get("namespace"):
                 labels[key] = new_id

@@ -44,7 +44,7 @@ def assemble(
         orphans = [volume for volume in _reported_volumes(node, parts[node]) if volume.name not in known]
         for volume in orphans[:MAX_ORPHANS]:
             volumes.setdefault(volume.name, volume)
-    return replace(draft, volumes=tuple(sorted(volumes.values(), key=lambda volume: (volume.claim, volume.name))))
+    return replace(draft, volumes=tuple(sorted(volumes.values(), key=lambda volume: (volume.label, volume.name))))
 
 
 def describe_node(name: str, is_worker: bool, part: NodeBackup) -> ManifestNode:
@@ -90,6 +90,8 @@ def _with_data(volume: ManifestVolume, saved: VolumeBackup) -> ManifestVolume:
         pauseSeconds=saved.pause_seconds if 0 < saved.pause_seconds < 1e6 else 0.0,  # JSON has no NaN
         allocatedBytes=saved.allocated_bytes,
         apparentBytes=saved.apparent_bytes,
+        excluded=saved.excluded,
+        empty=saved.is_empty,
     )
 
 
@@ -111,12 +113,15 @@ def saved_data(volume: ManifestVolume) -> VolumeBackup:
         pause_seconds=volume.pauseSeconds,
         allocated_bytes=volume.allocatedBytes,
         apparent_bytes=volume.apparentBytes,
+        excluded=volume.excluded,
+        is_empty=volume.empty,
     )
 
 
 def node_part(manifest: Manifest, name: str) -> NodeBackup:
-    """Returns what is needed to restore a node."""
-    node, volumes = manifest.node(name), [volume for volume in manifest.volumes if volume.node == name]
+    """Returns what is needed to restore a node, except its host directories."""
+    node = manifest.node(name)
+    volumes = [volume for volume in manifest.volumes if volume.node == name and not volume.hostPath]
     return NodeBackup(
         id=node.snapshot,
         node=name,

@@ -15,18 +15,22 @@ from kinds.resources import RESOURCES
 from kubelet.volumes.local_path_store import is_local_path_volume
 from skiff.backup import copy_ownership
 from skiff.backup.copy_hazards import Original, has_own_load_balancer_ip
-from skiff.backup.namespace_restore_plan import CLAIMS, CRDS, INGRESSES, VOLUMES, SavedObject, renamed
+from skiff.backup.namespace_restore_plan import (
+    CLAIMS,
+    CRDS,
+    INGRESSES,
+    SCALED,
+    TEMPLATE_PATHS,
+    VOLUMES,
+    SavedObject,
+    renamed,
+)
 from skiff.errors import CommandError
 
 #: The node selector of a stopped DaemonSet, and the scheduling gate of a stopped pod.
 STOPPED = "backup.skiff.dev/stopped"
-_SCALED = "deployments.apps", "statefulsets.apps", "replicasets.apps", "replicationcontrollers"
 _REVISIONS = "controllerrevisions.apps"
-_TEMPLATE_PATHS = {
-    **dict.fromkeys((*_SCALED, "daemonsets.apps", "jobs.batch"), "spec.template"),
-    "cronjobs.batch": "spec.jobTemplate.spec.template",
-    _REVISIONS: "data.spec.template",
-}
+_TEMPLATE_PATHS = {**TEMPLATE_PATHS, _REVISIONS: "data.spec.template"}
 _LOAD_BALANCER_FIELDS = (
     "allocateLoadBalancerNodePorts", "externalTrafficPolicy", "loadBalancerClass", "loadBalancerSourceRanges",
 )  # fmt: skip
@@ -154,12 +158,12 @@ def _stop_if_needed(copy: SavedObject, original: Original, result: CopyPlan) -> 
             dependents.append(dependent)
     if not reasons:
         return SavedObject(copy.resource, copy.body, tuple(dependents))
-    stop = _stop_patch(copy)
+    stop = stop_patch(copy)
     result.stopped.append(Stopped(copy, list(dict.fromkeys(reasons)), stop, _inverse(stop, copy.body)))
     # Only the history stays. A suspended Job would block the next runs of its CronJob.
     history = [saved for saved in dependents if saved.resource in (_REVISIONS, "replicasets.apps")]
     for saved in history:
-        if saved.resource in _SCALED:
+        if saved.resource in SCALED:
             saved.body["spec"]["replicas"] = 0
     return SavedObject(copy.resource, merge_patch.apply(copy.body, stop), tuple(history))
 
@@ -183,7 +187,8 @@ def _hazards(saved: SavedObject, original: Original, missing_claims: Sequence[Sa
                 yield f"needs PVC {claim.name}, which is not copied"
 
 
-def _stop_patch(saved: SavedObject) -> Obj:
+def stop_patch(saved: SavedObject) -> Obj:
+    """Returns the merge patch with which a workload has no pods, or a Service no load balancer."""
     match saved.resource:
         case "jobs.batch" | "cronjobs.batch":
             return {"spec": {"suspend": True}}

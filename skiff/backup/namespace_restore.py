@@ -5,7 +5,8 @@ created while all restrictions of the namespace are in force.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
+from contextlib import suppress
 
 from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
@@ -13,21 +14,23 @@ from apimachinery.errors import StatusError, tolerate
 from apiserver.encryption.offline import decode_stored, resource_for_etcd_key
 from component_base.clock import Clock
 from component_base.suggested_commands import shell_command
+from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from etcd_raft.entry import snapshot_items
+from kubeclient.discovery import DiscoveryCache
 from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup import inventory, namespace_restore_plan, workload_state
+from skiff.backup import cluster_dependencies, inventory, namespace_restore_plan, object_differences, workload_state
 from skiff.backup.archive import STORE
-from skiff.backup.namespace_restore_plan import CLAIMS, CLUSTER_SCOPED, INGRESSES, VOLUMES, SavedObject
+from skiff.backup.copy_hazards import has_own_load_balancer_ip
+from skiff.backup.namespace_restore_plan import CLAIMS, INGRESSES, OWNERS_PENDING, VOLUMES, SavedObject
 from skiff.backup.restore import UnpackedBackup
+from skiff.backup.restore_outcome import load_balancer_ips
 from skiff.errors import CommandError
 from skiff.node import restrictions
 from skiff.node.config.settings import ClusterSettings
 
 #: Failed objects are retried, since a CRD, ServiceAccount or webhook that they need may only just have been created.
 RETRY_DELAYS = 0.0, 0.5, 1.0, 2.0, 4.0
-#: Marks an object whose owner references are still to be restored.
-OWNERS_PENDING = "backup.skiff.dev/owners-pending"
 #: Marks a workload whose progress is still to be restored. Such a Job is suspended meanwhile.
 PROGRESS_PENDING = "backup.skiff.dev/progress-pending"
 #: How long one workload waits for its pods of earlier revisions, and for its controller.
@@ -35,14 +38,16 @@ READY_SECONDS, CONTROLLER_SECONDS = 120.0, 10.0
 
 
 def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
-    """Reads from a backup the API objects that are needed to restore `namespace`. Raises CommandError or OSError."""
+    """Reads all objects of a namespace from a backup, and the cluster-scoped ones. Raises CommandError or OSError."""
 
     def resource(key: str) -> str:
         return ".".join(filter(None, reversed(resource_for_etcd_key(key))))
 
     def is_relevant(key: str) -> bool:
-        is_inside = key.rpartition("/")[0].endswith(f"/{namespace}")
-        return key.startswith("/registry/") and bool(resource(key)) and (is_inside or resource(key) in CLUSTER_SCOPED)
+        if not (key.startswith("/registry/") and (name := resource(key))) or name == "events":
+            return False
+        # The key of a cluster-scoped object has its resource where others have their namespace.
+        return key.split("/")[-2] in (namespace, name.partition(".")[0])
 
     if backup.config.etcd_servers:
         raise CommandError("--namespace: the backup has no objects, since its cluster uses an external datastore")
@@ -52,12 +57,16 @@ def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
         decoded = asyncio.run(decode_stored(items, keys if keys.exists() else None))
     except ValueError as error:
         raise CommandError(f"the backup cannot be read: {error}") from error
-    objects = namespace_restore_plan.select(
-        [SavedObject(resource(key), body) for key, body in sorted(decoded.items())], namespace
-    )
+    objects = (SavedObject(resource(key), body) for key, body in sorted(decoded.items()))
+    return [saved for saved in objects if saved.namespace in ("", namespace)]
+
+
+def select(stored: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
+    """Returns those among the results of `read` that a restore creates, the Namespace first. Raises CommandError."""
+    objects = namespace_restore_plan.select(stored, namespace)
     if not objects or objects[0].resource != "namespaces":
         raise CommandError(f"this backup has no namespace {namespace!r}; `skiff backup list` shows older ones")
-    return objects
+    return [objects[0], *cluster_dependencies.classes(objects, stored), *objects[1:]]
 
 
 def keep_default_pod_security(namespace: SavedObject, source: ClusterSettings, target: ClusterSettings) -> None:
@@ -116,6 +125,31 @@ def _check_same_volume(saved: SavedObject, live: Obj) -> None:
         )
 
 
+async def report_differences(objects: Sequence[SavedObject], report: Callable[[str], None], client: RestClient) -> bool:
+    """Names the existing objects in the namespace that differ from the backup. Returns whether there are any."""
+    has_any = False
+    for saved in (saved for saved in objects if saved.namespace):
+        with suppress(StatusError):  # its restore reports that
+            if (live := await client.find(saved.path)) and (fields := object_differences.describe(saved, live)):
+                report(f"warning: {saved} differs from the backup, and stays as it is: {fields}")
+                has_any = True
+    return has_any
+
+
+async def _prefer_saved_addresses(objects: Sequence[SavedObject], client: RestClient) -> list[SavedObject]:
+    """Lets the load balancers request their pool addresses. Those that need another come last, so they take none."""
+    balanced = [saved for saved in objects if saved.resource == "services" and has_own_load_balancer_ip(saved.body)]
+    if not balanced:
+        return list(objects)
+    taken = {ip for service in (await client.get("/api/v1/services"))["items"] for ip in load_balancer_ips(service)}
+    for saved in balanced:
+        annotations = saved.body["metadata"].setdefault("annotations", {})
+        annotations[PREFERRED_IPS_ANNOTATION] = ",".join(load_balancer_ips(saved.body))
+    free = {saved.name for saved in balanced if taken.isdisjoint(load_balancer_ips(saved.body))}
+    services = iter(sorted((s for s in objects if s.resource == "services"), key=lambda saved: saved.name not in free))
+    return [next(services) if saved.resource == "services" else saved for saved in objects]
+
+
 async def create(
     objects: Sequence[SavedObject],
     clock: Clock,
@@ -124,11 +158,14 @@ async def create(
     *,
     accept_labels: bool = False,
     left_out: Set[str] = frozenset(),
+    is_copy: bool = False,
 ) -> list[str]:
     """Creates the missing objects. Returns a message for each that could not be restored.
 
     `left_out` has the saved UIDs of objects that a later run may add. Their dependents are reconnected then.
+    A copy gets neither the original's addresses, nor its field managers, nor owners outside of the namespace.
     """
+    objects = objects if is_copy else await _prefer_saved_addresses(objects, client)
     live: dict[str, Obj] = {}
     errors: dict[str, str] = {}
     protected = {saved.path for saved in objects if saved.resource == INGRESSES and not saved.is_open_ingress}
@@ -144,7 +181,7 @@ async def create(
                     raise CommandError("it could expose the paths of a protected Ingress that was not restored")
                 if saved.dependents and await client.find(saved.path) is None:
                     incomplete += await _create_dependents(saved, attempt == len(RETRY_DELAYS), clock, report, client)
-                current = await _ensure(saved, report, client)
+                current = await _ensure(saved, report, client, keeps_managers=not is_copy)
                 await _finish_workload(saved, current, clock, client)
                 if not accept_labels:
                     _check_labels(saved, current)
@@ -161,17 +198,13 @@ async def create(
             break
     restored = [saved for saved in objects if saved.path in live]
     uids = {saved.body["metadata"]["uid"]: live[saved.path]["metadata"]["uid"] for saved in restored}
+    discovery = None if is_copy else DiscoveryCache(client)
     for saved in restored:
         if OWNERS_PENDING in (live[saved.path]["metadata"].get("annotations") or {}):
-            # The garbage collector would delete an object whose owner is gone.
             references = saved.body["metadata"].get("ownerReferences") or ()
-            owners = [{**owner, "uid": uids[owner["uid"]]} for owner in references if owner["uid"] in uids]
-            metadata: Obj = {"ownerReferences": owners} if owners else {}
             may_follow = bool(errors) or any(owner["uid"] in left_out for owner in references)
-            if len(owners) == len(references) or not may_follow:
-                metadata["annotations"] = {OWNERS_PENDING: None}
-            with tolerate(404):
-                await client.patch(saved.path, {"metadata": metadata}, MERGE_PATCH)
+            for owner in await _reconnect_owners(saved, uids, discovery, may_follow, client):
+                report(f"warning: {saved} is no longer owned by {owner!r}, which is not part of this restore")
     problems = [*errors.values(), *dict.fromkeys(incomplete)]
     if held_back := len(objects) - len(live) - len(errors):
         problems.append(
@@ -179,6 +212,35 @@ async def create(
             "labels, policies and quotas; fix those and run this again"
         )
     return problems
+
+
+async def _reconnect_owners(
+    saved: SavedObject, uids: Mapping[str, str], discovery: DiscoveryCache | None, may_follow: bool, client: RestClient
+) -> list[str]:
+    """Gives a restored object those of its owners that exist, and returns the others unless they `may_follow`.
+
+    The garbage collector would delete an object whose owner is gone. `uids` has the new UIDs of the restored owners.
+    """
+    owners, missing = [], []
+    for owner in saved.body["metadata"].get("ownerReferences") or ():
+        if owner["uid"] in uids or (discovery and await _still_exists(owner, saved.namespace, discovery, client)):
+            owners.append({**owner, "uid": uids.get(owner["uid"], owner["uid"])})
+        else:
+            missing.append(f"{owner['kind']}/{owner['name']}")
+    metadata: Obj = {"ownerReferences": owners} if owners else {}
+    if not (missing and may_follow):
+        metadata["annotations"] = {OWNERS_PENDING: None}
+    with tolerate(404):
+        await client.patch(saved.path, {"metadata": metadata}, MERGE_PATCH)
+    return [] if may_follow else missing
+
+
+async def _still_exists(owner: Obj, namespace: str, discovery: DiscoveryCache, client: RestClient) -> bool:
+    with suppress(LookupError), tolerate(400, 404, 405):
+        [resource, *_] = await discovery.find(owner["apiVersion"].rpartition("/")[0], owner["kind"])
+        metadata = (await client.get(resource.path(namespace, owner["name"])))["metadata"]
+        return metadata["uid"] == owner["uid"] and not metadata.get("deletionTimestamp")
+    return False
 
 
 async def _create_dependents(
@@ -248,7 +310,16 @@ async def _finish_workload(saved: SavedObject, live: Obj, clock: Clock, client: 
     await client.patch(saved.path, patch, MERGE_PATCH)
 
 
-async def _ensure(saved: SavedObject, report: Callable[[str], None], client: RestClient) -> Obj:
+async def restore_field_managers(saved: SavedObject, client: RestClient) -> None:
+    """Gives the fields that a restore has written back to their managers, whose next apply would otherwise conflict."""
+    if entries := saved.body["metadata"].get("managedFields"):
+        with tolerate(404):
+            await client.patch(saved.path, {"metadata": {"managedFields": entries}}, MERGE_PATCH)
+
+
+async def _ensure(
+    saved: SavedObject, report: Callable[[str], None], client: RestClient, keeps_managers: bool = False
+) -> Obj:
     body = namespace_restore_plan.manifest_for_restore(saved)
     live = await client.find(saved.path)
     if live is None:
@@ -263,6 +334,8 @@ async def _ensure(saved: SavedObject, report: Callable[[str], None], client: Res
                 body["spec"]["suspend"] = True
         live = await _create(saved, body, report, client)
         report(f"{saved} created")
+        if keeps_managers:
+            await restore_field_managers(saved, client)
     elif saved.resource == "namespaces" and restrictions.is_placeholder(live):
         saved_fields = {field: body["metadata"].get(field) or {} for field in ("labels", "annotations")}
         live = await client.replace(saved.path, live | {"metadata": live["metadata"] | saved_fields})
@@ -277,7 +350,6 @@ async def _ensure(saved: SavedObject, report: Callable[[str], None], client: Res
         await client.patch(saved.path, {**missing, "metadata": metadata}, MERGE_PATCH)
     else:
         _check_same_volume(saved, live)
-        report(f"{saved} exists and is unchanged")
     return live
 
 

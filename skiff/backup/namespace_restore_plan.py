@@ -13,6 +13,7 @@ from apimachinery import Obj
 from contracts.local_path_volumes import node_affinity_for
 from contracts.third_party_ingress_annotations import restricts_access
 from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
+from diagnostics.why.objects import field as value_at
 from kubeclient.paths import path_segment
 from kubelet.volumes.local_path_store import is_local_path_volume, is_sized_volume, volume_source
 from skiff.backup import inventory, workload_state
@@ -21,6 +22,15 @@ from skiff.errors import CommandError
 CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
 #: Cluster-scoped resources of which a namespace may need some objects.
 CLUSTER_SCOPED = "namespaces", CRDS, VOLUMES
+SCALED = "deployments.apps", "statefulsets.apps", "replicasets.apps", "replicationcontrollers"
+TEMPLATE_PATHS = {
+    **dict.fromkeys((*SCALED, "daemonsets.apps", "jobs.batch"), "spec.template"),
+    "cronjobs.batch": "spec.jobTemplate.spec.template",
+}
+#: Marks an object whose owner references are still to be restored.
+OWNERS_PENDING = "backup.skiff.dev/owners-pending"
+#: The ResourceQuota that keeps a namespace's pods stopped during `skiff rollback`.
+ROLLBACK_QUOTA = "skiff-rollback"
 _TRANSIENT = {"events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io"}
 #: Their controllers create them again, except for what `workload_state` selects.
 _DERIVED = {
@@ -38,7 +48,7 @@ _JOB_UID_LABELS = "controller-uid", "batch.kubernetes.io/controller-uid"
 #: With these, a Service gets or shares a particular IP address or DNS name.
 _ADDRESS_ANNOTATION = re.compile(
     r".*/(loadBalancerIPs|allow-shared-ip)|lbipam\.cilium\.io/.*|external-dns\..*/(internal-)?hostname"
-    r"|load-balancer\.skiff\.dev/node"
+    r"|load-balancer\.skiff\.dev/(node|preferred-ips)"
 )
 _STALE_ANNOTATIONS = (
     "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node",
@@ -60,6 +70,31 @@ class SavedObject:
         return self.body["metadata"]["name"]
 
     @property
+    def namespace(self) -> str:
+        return self.body["metadata"].get("namespace", "")
+
+    @property
+    def pod_spec(self) -> Obj | None:
+        """That of a pod, or of a workload's template."""
+        if self.resource in TEMPLATE_PATHS:
+            return value_at(self.body, f"{TEMPLATE_PATHS[self.resource]}.spec")
+        return self.body.get("spec") if self.resource == "pods" else None
+
+    def uses_claim(self, name: str) -> bool:
+        """Returns whether this is a pod with that PVC, or a workload that can create one."""
+        names = [
+            value_at(volume, "persistentVolumeClaim.claimName") for volume in value_at(self.pod_spec, "volumes", ())
+        ]
+        templates = value_at(self.body, "spec.volumeClaimTemplates", ()) if self.pod_spec else ()
+        prefix = name.rpartition("-")[0]
+        return name in names or any(prefix == f"{value_at(each, 'metadata.name')}-{self.name}" for each in templates)
+
+    @property
+    def is_ephemeral_claim(self) -> bool:
+        owners = self.body["metadata"].get("ownerReferences") or ()
+        return self.resource == CLAIMS and any(owner.get("controller") and owner["kind"] == "Pod" for owner in owners)
+
+    @property
     def collection(self) -> str:
         version = self.body["apiVersion"]
         namespace = self.body["metadata"].get("namespace")
@@ -77,7 +112,8 @@ class SavedObject:
     @property
     def needs_restrictions(self) -> bool:
         """Whether it may start pods, expose them, or let a tenant in."""
-        return self.resource not in _DATA and not self.is_restriction
+        is_class = not self.namespace and self.resource.partition(".")[0].endswith("classes")
+        return self.resource not in _DATA and not (self.is_restriction or is_class)
 
     @property
     def is_open_ingress(self) -> bool:
@@ -85,13 +121,17 @@ class SavedObject:
         annotations = self.body["metadata"].get("annotations") or {}
         return self.resource == INGRESSES and not any(restricts_access(*item) for item in annotations.items())
 
+    def copy(self) -> "SavedObject":
+        """Returns it with a body of its own. The API accepts objects too deep for deepcopy."""
+        return SavedObject(self.resource, msgspec.json.decode(msgspec.json.encode(self.body)), self.dependents)
+
     def __str__(self) -> str:
         return f"{self.resource}/{self.name}"
 
 
 def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     """Returns the namespace and its objects with their CRDs and PersistentVolumes, in the order of creation."""
-    live = [saved for saved in objects if not saved.body["metadata"].get("deletionTimestamp")]
+    live = [saved for saved in objects if not _was_ending(saved, objects)]
     namespaced = [saved for saved in live if saved.body["metadata"].get("namespace") == namespace]
     services_with_selector = {
         saved.name for saved in namespaced if saved.resource == "services" and saved.body["spec"].get("selector")
@@ -111,6 +151,14 @@ def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     required = (saved for saved in live if (saved.resource, saved.name) in needed)
     selected = [*(saved for saved in required if not _is_foreign_volume(saved, namespace)), *namespaced]
     return sorted(selected, key=_creation_order)
+
+
+def _was_ending(saved: SavedObject, objects: Sequence[SavedObject]) -> bool:
+    """A deleted PVC or PersistentVolume lasts as long as it is used, and that mistake is when people take a backup."""
+    if not saved.body["metadata"].get("deletionTimestamp") or saved.resource == VOLUMES:
+        return False
+    pods = (pod for pod in objects if pod.resource == "pods" and pod.namespace == saved.namespace)
+    return saved.resource != CLAIMS or not any(pod.uses_claim(saved.name) for pod in pods)
 
 
 def _with_dependents(owner: SavedObject, controlled: Sequence[SavedObject]) -> SavedObject:
@@ -152,7 +200,9 @@ def _is_skipped(saved: SavedObject, services_with_selector: set[str]) -> bool:
         case "configmaps":
             return saved.name == "kube-root-ca.crt"
         case "persistentvolumeclaims":
-            return controllers == ["Pod"]
+            return saved.is_ephemeral_claim
+        case "resourcequotas":
+            return saved.name == ROLLBACK_QUOTA
         case "volumesnapshots.snapshot.storage.k8s.io":  # it would take a new snapshot, and pass it off as the old one
             return "persistentVolumeClaimName" in saved.body["spec"].get("source", {})
     return workload_state.is_finished(saved.resource, saved.body)
@@ -163,12 +213,16 @@ def manifest_for_restore(saved: SavedObject) -> Obj:
 
     Owner references are added once the new UIDs are known.
     """
-    body = msgspec.json.decode(msgspec.json.encode(saved.body))  # the API accepts objects too deep for deepcopy
+    body = saved.copy().body
     body.pop("status", None)
     preserved_fields = "name", "namespace", "labels", "annotations", "finalizers", "managedFields"
     metadata = body["metadata"] = {
         field: value for field, value in body["metadata"].items() if field in preserved_fields
     }
+    if "finalizers" in metadata:  # a deletion has added these
+        metadata["finalizers"] = [
+            name for name in metadata["finalizers"] if name not in ("orphan", "foregroundDeletion")
+        ]
     _drop(metadata.get("annotations"), _STALE_ANNOTATIONS)
     spec = body.get("spec") or {}
     match saved.resource:
@@ -212,7 +266,7 @@ def renamed(saved: SavedObject, old: str, new: str, claim: str = "") -> SavedObj
     def volume_name(name: str) -> str:
         return f"pvc-{uuid.uuid5(uuid.NAMESPACE_URL, f'{name}/{new}/{claim}')}"
 
-    body = msgspec.json.decode(msgspec.json.encode(saved.body))
+    body = saved.copy().body
     metadata, spec = body["metadata"], body.get("spec") or {}
     if metadata.get("namespace"):
         metadata["namespace"] = new

@@ -16,7 +16,17 @@ from component_base.rpc import RpcError
 from component_base.suggested_commands import shell_command
 from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import catalog, datastore, file_move_journal, hooks, images, inventory, worker_passwords
+from skiff.backup import (
+    catalog,
+    coverage,
+    datastore,
+    file_move_journal,
+    hooks,
+    host_paths,
+    images,
+    inventory,
+    worker_passwords,
+)
 from skiff.backup.archive import CONFIG_FILE, DROP_INS, MANIFESTS
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, RUN_TAG, VOLUME_TAG, NodeBackup, VolumeBackup
 from skiff.backup.restic import Restic
@@ -35,6 +45,16 @@ class PartRequest(msgspec.Struct, frozen=True):
     run: str = ""
     #: Whether unchanged files are read too, since the repository may have lost their data.
     reads_all: bool = False
+    #: By volume; see `exclusions`.
+    excluded: Mapping[str, tuple[str, ...]] = {}
+    #: Those of this node.
+    directories: tuple[host_paths.Directory, ...] = ()
+    #: If set, no other volumes are stored, and no hooks run.
+    only_volumes: frozenset[str] | None = None
+
+    def excluded_from(self, name: str) -> tuple[str, ...]:
+        """Returns what is left out of a volume or host directory."""
+        return next((found.excluded for found in self.directories if found.name == name), self.excluded.get(name, ()))
 
 
 class BackupRun:
@@ -59,6 +79,9 @@ class BackupRun:
         self._run_tags = [f"{RUN_TAG}={request.run}"] if request.run else []
         self._progress = report
         self._volumes = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+        self._directories = {directory.name: directory for directory in request.directories}
+        #: See `coverage.by_claim`.
+        self._foreign_volumes: Mapping[str, Obj] = {}
         self._defects: set[str] = set()
         self._pods: list[Obj] | None = None
         self.problems: list[str] = []
@@ -71,6 +94,7 @@ class BackupRun:
         file_move_journal.remove(staging)
         self._layout.backup_cache.mkdir(mode=0o700, exist_ok=True)
         staging.mkdir()
+        host_paths.unmount_leftovers(self._layout)
         try:
             return self._run(staging)
         finally:
@@ -89,7 +113,10 @@ class BackupRun:
             self.warnings += [f"the backup lacks {part}; `skiff backup create` says why" for part in omitted]
         pods = self._list_pods()
         trashed = {entry.volume: entry.path.name for entry in self._volumes.trashed() if entry.reason == DELETED}
-        claims = self._local_volumes(inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods)))
+        bound = inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods))
+        self._foreign_volumes, only = coverage.by_claim(bound), self._request.only_volumes
+        claims = {name: claim for name, claim in self._local_volumes(bound).items() if only is None or name in only}
+        claims |= {name: str(directory.location) for name, directory in self._directories.items()}
         generations = {name: self._generation(name) for name in claims}
         stored = self._store_volumes(claims, pods, snapshots)
         for name, volume in stored.items():
@@ -161,14 +188,17 @@ class BackupRun:
             earlier_volumes={name for part in catalog.parse(snapshots) for name in part.volumes},
             list_pods=self._list_pods,
             report=self._progress,
+            host_directories=self._directories,
+            written_directories=self._written_directories,
+            excluded={name: self._request.excluded_from(name) for name in claims},
             problems=self.problems,
             warnings=self.warnings,
         )
         stored = {name: VolumeBackup() for name, claim in claims.items() if not self._has_directory(name, claim)}
-        by_namespace = {name: claim.partition("/")[0] for name, claim in claims.items() if name not in stored}
+        by_namespace = {name: self._namespace_of(name, claims[name], pods) for name in claims if name not in stored}
         for namespace in sorted({*by_namespace.values(), *(pod["metadata"]["namespace"] for pod in pods)}):
             own_pods = [pod for pod in self._list_pods() if pod["metadata"]["namespace"] == namespace]
-            hook_pods = uploader.without_repair_pods(own_pods)
+            hook_pods = uploader.without_repair_pods(own_pods) if self._request.only_volumes is None else []
             try:
                 failures = hooks.run_backup_hooks(hooks.PRE, hook_pods, config, layout, self._progress)
                 self.problems += failures
@@ -180,7 +210,7 @@ class BackupRun:
         for warning in self.warnings:
             self._progress(f"warning: {warning}")
         for name, reason in uploader.full_reads.items():
-            if "/" in claims[name]:  # otherwise its PVC is unknown
+            if "/" in claims[name] and name not in self._directories:  # otherwise its PVC is unknown
                 self._record_full_read(claims[name], reason)
         return stored
 
@@ -190,7 +220,20 @@ class BackupRun:
         with suppress(CommandError):  # the backup is complete without it
             inventory.call_api(self._config, self._layout, request)
 
+    def _written_directories(self, pod: Obj) -> set[str]:
+        return host_paths.written_by(self._request.directories, self._foreign_volumes, pod)
+
+    def _namespace_of(self, name: str, claim: str, pods: Sequence[Obj]) -> str:
+        """Returns the namespace between whose hooks a volume is read. All its writers are paused in any case."""
+        if name not in self._directories:
+            return claim.partition("/")[0]
+        writers = (pod for pod in pods if claim in self._written_directories(pod))
+        first = min(writers, key=lambda pod: not hooks.applies(pod, hooks.PRE), default=None)
+        return first["metadata"]["namespace"] if first else ""
+
     def _has_directory(self, name: str, claim: str) -> bool:
+        if name in self._directories:  # the uploader checks it
+            return True
         path = self._volumes.directory / name
         if image := self._volumes.image_of(path):
             if not (is_there := os.path.exists(image)):

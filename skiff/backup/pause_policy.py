@@ -1,6 +1,6 @@
 """Decides which volumes are captured together, and whether and for how long their pods may be paused. Pure."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from apimachinery import Obj
 from component_base.durations import parse_duration
@@ -11,17 +11,28 @@ from skiff.backup import hooks, inventory
 MAX_PAUSE, DEFAULT_MAX_PAUSE = "max-pause", "5s"
 ADVICE = f"See the pod annotations {hooks.PREFIX}{MAX_PAUSE} and {hooks.PRE} in docs/backup.md"
 
+#: Returns the host directories to which a pod can write. Their names take the place of NAMESPACE/PVC.
+WrittenDirectories = Callable[[Obj], set[str]]
 
-def groups(claims: Mapping[str, str], pods: Sequence[Obj]) -> list[list[str]]:
+
+def no_directories(_pod: Obj) -> set[str]:
+    return set()
+
+
+def groups(
+    claims: Mapping[str, str], pods: Sequence[Obj], directories: WrittenDirectories = no_directories
+) -> list[list[str]]:
     """Partitions volumes so that all those of one pod are in one group. `claims` has NAMESPACE/PVC by volume name."""
     members = [volume_groups.Member(name, claim) for name, claim in claims.items()]
     # Only pods that are writing can make the copies of two volumes inconsistent.
-    return volume_groups.group_volumes(members, map(_written_claims, pods))
+    return volume_groups.group_volumes(members, (_written_claims(pod) | directories(pod) for pod in pods))
 
 
-def writers(claims: Collection[str], pods: Sequence[Obj]) -> list[Obj]:
+def writers(
+    claims: Collection[str], pods: Sequence[Obj], directories: WrittenDirectories = no_directories
+) -> list[Obj]:
     """Returns the pods that can write to one of the PVCs."""
-    return [pod for pod in pods if not _written_claims(pod).isdisjoint(claims)]
+    return [pod for pod in pods if not (_written_claims(pod) | directories(pod)).isdisjoint(claims)]
 
 
 def has_pre_hook(pods: Sequence[Obj]) -> bool:

@@ -251,14 +251,16 @@ class Restic:
         exclude: Sequence[str] = (),
         timeout: float = MAX_SECONDS,
         quiet: bool = False,
+        empty: Sequence[str] = (),
     ) -> tuple[str, str]:
         """Stores entries of a directory at the root of a new snapshot. Files unchanged since `parent` are not read.
 
-        `exclude` has paths relative to the directory.
+        `exclude` has paths relative to the directory, and `empty` those of which only the content is left out.
         Returns the snapshot's ID, and an error message if some files could not be read.
         """
         flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
         flags += [f"--exclude={restic_output.pattern_for(path)}" for path in exclude]
+        flags += [f"--exclude={restic_output.pattern_for(f'{directory.resolve()}/{path}')}/*" for path in empty]
         data = Confinement(sources=[directory.resolve()], working_directory=directory.resolve())
         trees = filter(os.path.lexists, (directory / name for name in names))
         data = replace(data, privileged_xattrs=any(map(xattrs.has_trusted, trees)))
@@ -284,6 +286,10 @@ class Restic:
     def read_all(self, snapshot: str) -> None:
         """Reads all files of a snapshot and compares their checksums, without storing them."""
         self._run("dump", "--no-lock", snapshot, "/", stdout=subprocess.DEVNULL)
+
+    def write_output(self, arguments: Sequence[str], descriptor: int) -> None:
+        """Runs a command that only reads, such as `dump`, with this file descriptor as its standard output."""
+        self._run(*arguments, "--quiet", "--no-lock", stdout=descriptor, abort_on=_RETRIES_MISSING_PACK)
 
     def remove_stale_locks(self) -> None:
         """Does nothing while another restic runs with this cache, since its lock would look stale too."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from contracts.backup_manifests import Manifest
+from contracts.backup_manifests import Manifest, ManifestVolume
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup import (
     restore,
@@ -47,7 +47,7 @@ class RestoreOptions:
     claim: str = ""
     #: NAMESPACE, or with `claim` NAMESPACE/PVC.
     new_name: str = ""
-    #: RESOURCE or RESOURCE/NAME of what the copy of a namespace would leave out.
+    #: RESOURCE or RESOURCE/NAME of what the restore of a namespace would leave out.
     include: Sequence[str] = field(default=(), repr=False)
     #: The node for the volumes.
     destination: str = ""
@@ -60,6 +60,8 @@ class RestoreOptions:
     volumes_dir: Path | None = None
     restore_keys: bool = False
     accept_namespace_labels: bool = False
+    #: How long to wait for what ran at the time of the backup, in seconds. With 0, that is not checked.
+    timeout: float = field(default=0.0, repr=False)
 
     def requested_copy(self, claim: str) -> str:
         return self.copies.get(claim, self.snapshot)
@@ -91,6 +93,8 @@ class RestoreContext:
     #: Restores `cluster_volumes` through the nodes' agents.
     restore_in_cluster: Callable[["RestoreContext"], None]
     backups: Backups
+    #: Returns whether a host directory of the backup has files on its node.
+    has_host_files: Callable[["RestoreContext", ManifestVolume], bool] = lambda _context, _entry: False
     cleanup: ExitStack = field(default_factory=ExitStack)
     #: None for a backup file.
     manifest: Manifest | None = None
@@ -102,7 +106,11 @@ class RestoreContext:
     chosen: dict[str, Manifest] = field(default_factory=dict)
     backup: restore.UnpackedBackup = field(init=False)
     plan: restore.RestorePlan | None = None
+    #: See `namespace_restore.read`; and those that are created.
+    stored_objects: Sequence[SavedObject] = ()
     objects: Sequence[SavedObject] = ()
+    #: Those that have to work afterwards if they did at the backup.
+    awaited: Sequence[SavedObject] = ()
     #: Set if a namespace is restored under another name.
     copy: CopyPlan | None = None
     #: The volumes that this node restores by itself, and the others.

@@ -16,33 +16,25 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.processes import read_text_or_empty
 from component_base.rpc import RpcError
-from contracts.backup_manifests import Manifest
-from contracts.local_path_volumes import node_affinity_for
-from contracts.volume_records import VolumeRecord, held_notice
+from component_base.suggested_commands import shell_command
+from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
+from contracts.volume_records import held_notice
 from etcd_raft.entry import is_snapshot
-from kubeclient.paths import path_segment
-from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import (
+    DELETED,
     REPLACED,
-    ClaimRecord,
     LocalPathVolumeStore,
-    is_local_path_volume,
-    is_sized_volume,
-    volume_source,
 )
 from skiff.backup import (
     copy_choice,
-    copy_ownership,
-    copy_report,
     credentials,
     etcd_snapshot,
+    exclusions,
     file_move_journal,
     images,
     inventory,
     manifests,
-    namespace_copy,
-    namespace_restore,
-    namespace_restore_plan,
+    namespace_phases,
     restore,
     restore_source,
     volume_data,
@@ -51,12 +43,10 @@ from skiff.backup import (
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, Consistency
 from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.file_move_journal import FileMoveJournal, Move
-from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.backup.repository import Backups
 from skiff.backup.restic import Restic, ResticError
-from skiff.backup.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions, SavedVolume
+from skiff.backup.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions
 from skiff.errors import CommandError
-from skiff.manifests.lock import lock_manifests
 from skiff.node import workflow
 from skiff.node.config import node_state, protections, settings
 from skiff.node.config.settings import Layout
@@ -76,6 +66,7 @@ def run(
     report: Reporter,
     restore_in_cluster: Callable[[RestoreContext], None],
     backups: Backups | None = None,
+    has_host_files: Callable[[RestoreContext, ManifestVolume], bool] = lambda _context, _entry: False,
 ) -> list[str]:
     """Completes an interrupted restore, then runs the requested one. Returns what could not be restored.
 
@@ -116,7 +107,7 @@ def run(
         if options.node and restore_source.is_of_this_cluster(layout, backups, options.snapshot):
             phases = OTHER_NODE_PHASES
     node_file_removal.record_preexisting(layout)
-    context = RestoreContext(layout, options, confirm, report, restore_in_cluster, backups)
+    context = RestoreContext(layout, options, confirm, report, restore_in_cluster, backups, has_host_files)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))
         workflow.run(phases, context)
@@ -208,85 +199,6 @@ def _prepare_datastore(context: RestoreContext) -> None:
         context.report(f"replaced files are moved to {plan.replaced_directory}")
 
 
-def _read_objects(context: RestoreContext) -> None:
-    if not context.options.volumes_only:
-        config = settings.require(context.layout)
-        if config.role == "worker":
-            raise CommandError("this host is a worker; restore objects on a control-plane node")
-        context.objects = namespace_restore.read(context.backup, context.options.namespace)
-        namespace_restore.keep_default_pod_security(context.objects[0], context.backup.config, config)
-        inventory.call_api(config, context.layout, partial(_select_targets, context))
-
-
-async def _select_targets(context: RestoreContext, client: RestClient) -> None:
-    """Applies --pvc and --as, and sets aside the volumes that involve another node or name."""
-    options, saved = context.options, context.objects
-    if options.claim:
-        saved = context.objects = namespace_restore_plan.select_claim(saved, options.claim)
-    if options.new_name and options.claim:
-        new = options.new_name.split("/")
-        context.objects = [namespace_restore_plan.renamed(obj, options.namespace, *new) for obj in saved]
-        copy_ownership.rewrite(context.objects, options.namespace, new[0])
-    elif options.new_name:
-        copy = context.copy = namespace_copy.plan(saved, options.namespace, options.new_name, options.include)
-        saved, context.objects = copy.sources, copy.objects
-    volumes = [
-        SavedVolume(source, target)
-        for source, target in zip(saved, context.objects, strict=True)
-        if source.resource == VOLUMES and is_local_path_volume(source.body)
-    ]
-    if options.claim and (claim := await client.find(context.objects[-1].path)) and claim["spec"].get("volumeName"):
-        # The PVC stays the same object, even if it was created again with another volume.
-        live = await client.find(f"/api/v1/{VOLUMES}/{path_segment(claim['spec']['volumeName'])}")
-        if (
-            live
-            and is_local_path_volume(live)
-            and live["spec"].get("claimRef", {}).get("uid") == claim["metadata"]["uid"]
-        ):
-            volumes, context.objects = [SavedVolume(volumes[0].source, SavedObject(VOLUMES, live))], []
-    elif options.claim and await client.find(context.objects[0].path):
-        context.objects = context.objects[1:]
-    is_plain = not (options.claim or options.new_name or options.destination)
-    context.cluster_volumes = [v for v in volumes if not (is_plain and await _is_local(context, v.source, client))]
-
-
-async def _is_local(context: RestoreContext, saved: SavedObject, client: RestClient) -> bool:
-    """Returns whether this node's backup has a volume that has never had another copy, or another cluster's has."""
-    own, node = settings.require(context.layout).node_name, inventory.volume_node_name(saved.body)
-    live = await client.find(saved.path)
-    records = [VolumeRecord.parse(body["metadata"].get("annotations")) for body in (saved.body, live) if body]
-    has_copies = any((LocalPathVolumeStore(context.volumes_directory).copies / saved.name).glob("*.lock"))
-    if has_copies or any(record.generation or record.hold for record in records):
-        return False
-    if live and inventory.volume_node_name(live) != own:
-        return False
-    if _has_had_other_volume(context, saved) or context.options.copies:
-        return False
-    return context.source.node in ("", node) and (node == own or not context.is_same_cluster)
-
-
-def _has_had_other_volume(context: RestoreContext, saved: SavedObject) -> bool:
-    claim, store = str(ClaimRecord.from_pv(saved.body)), LocalPathVolumeStore(context.volumes_directory)
-    local = [*store.names(), *(entry.volume for entry in store.trashed())]
-    names = {name for name in local if str(store.claim(name)) == claim}
-    names |= {volume.name for backup in context.backups.list() for volume in backup.volumes if volume.claim == claim}
-    return context.manifest is not None and bool(names - {saved.name})
-
-
-def _pause_manifests(context: RestoreContext) -> None:
-    """Keeps this node from creating empty PVCs, or scaling their pods up, until the restore ends."""
-    if context.layout.run.exists():
-        context.cleanup.enter_context(lock_manifests(context.layout, context.report))
-
-
-def _check_conflicts(context: RestoreContext) -> None:
-    if context.objects:
-        config = settings.require(context.layout)
-        accept_labels = context.options.accept_namespace_labels
-        check = partial(namespace_restore.check_conflicts, context.objects, accept_labels=accept_labels)
-        inventory.call_api(config, context.layout, check)
-
-
 def _choose_volumes(context: RestoreContext) -> None:
     source = context.source
     options = context.options
@@ -296,8 +208,9 @@ def _choose_volumes(context: RestoreContext) -> None:
     if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
     in_cluster = {v.source.name: v.claims for v in context.cluster_volumes}
+    directories = [entry.label for entry in context.manifest.volumes if entry.hostPath] if context.manifest else []
     for flag, given in (("--skip-volume", options.skip_volumes), ("--use", options.copies)):
-        if unknown := set(given).difference(source.volumes.values(), *in_cluster.values()):
+        if unknown := set(given).difference(source.volumes.values(), directories, *in_cluster.values()):
             raise CommandError(f"{flag}: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
     if options.claim or options.new_name:
         names = []
@@ -333,12 +246,6 @@ def _is_present(context: RestoreContext, entry: Path) -> bool:
     return config.pool_path(context.layout).exists() and store.has_data(entry)
 
 
-def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
-    others = {volume.target.name for volume in context.cluster_volumes}
-    volumes = (saved for saved in context.objects if saved.resource == VOLUMES and saved.name not in others)
-    return [saved for saved in volumes if is_local_path_volume(saved.body)]
-
-
 def _choose_copies(context: RestoreContext, names: Sequence[str]) -> list[str]:
     """Returns the volumes that come from a backup, and describes each in `context.source`."""
     store, stored, newer = LocalPathVolumeStore(context.volumes_directory), dict(context.source.stored), []
@@ -351,8 +258,11 @@ def _choose_copies(context: RestoreContext, names: Sequence[str]) -> list[str]:
             claim = context.source.volumes[name]
             context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
             continue
-        context.report(f"PVC {context.source.volumes[name]}: {choice}")
-        if choice.chosen.kind == copy_choice.Kind.TRASH:
+        is_live = _is_present(context, store.directory / name)
+        has_data = is_live or any((entry.volume, entry.reason) == (name, DELETED) for entry in own_trash)
+        note = exclusions.describe_restore(choice.chosen.excluded, has_data)
+        context.report(f"PVC {context.source.volumes[name]}: {choice}{note}")
+        if choice.chosen.kind == copy_choice.Kind.TRASH or (has_data and WHOLE_VOLUME in choice.chosen.excluded):
             context.undeleted = [*context.undeleted, name]
             continue
         context.chosen[name] = context.backups.find(choice.chosen.name)
@@ -382,6 +292,8 @@ def _prefer_trash(context: RestoreContext, newer: list[str]) -> list[str]:
 
 
 def _describe_flaw(context: RestoreContext, name: str) -> str:
+    if context.source.volume(name).is_excluded:
+        return f"PVC {context.source.volumes[name]} is empty, since it was excluded{_alternative(context, name)}"
     flaw = context.source.volume(name).flaw
     return flaw and f"PVC {context.source.volumes[name]} is marked {flaw} in this backup{_alternative(context, name)}"
 
@@ -467,7 +379,51 @@ def _stop_node(context: RestoreContext) -> None:
         teardown.stop_node(context.layout, context.report)
 
 
+def _keep_excluded(context: RestoreContext) -> None:
+    """Runs once the pods have stopped."""
+    store, downloads = LocalPathVolumeStore(context.volumes_directory), {source for source, _ in context.moves}
+    for name in context.volumes:
+        download, excluded = store.directory / volume_data.STAGING / name, context.source.volume(name).excluded
+        if excluded and download in downloads:
+            volume_data.keep_excluded(store, name, download, excluded)
+
+
+def _check_excluded_can_stay(context: RestoreContext) -> None:
+    """A stopped node has no pool, from which the excluded directories of a `sized` volume could be copied."""
+    store = LocalPathVolumeStore(context.volumes_directory)
+    for name in (name for name in context.volumes if context.source.volume(name).excluded):
+        entries = [
+            store.directory / name,
+            *(e.path for e in store.trashed() if (e.volume, e.reason) == (name, DELETED)),
+        ]
+        if any(store.image_of(entry) and _is_present(context, entry) for entry in entries):
+            claim = context.source.volumes[name]
+            raise CommandError(
+                f"nothing was restored, since PVC {claim} would lose its excluded directories; pass "
+                f"`{shell_command('--skip-volume', claim)}`, and restore it with --pvc once the node runs"
+            )
+
+
+def _name_host_directories(context: RestoreContext) -> None:
+    """They are only restored by a command that names their paths."""
+    entries = [entry for entry in context.manifest.volumes if entry.hostPath] if context.manifest else []
+    missing = []
+    for entry in entries:
+        if entry.node != context.source.node or entry.label in context.options.skip_volumes or entry.empty:
+            continue
+        if context.has_host_files(context, entry):
+            context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
+        elif entry.snapshot:
+            missing.append(entry)
+        else:
+            context.problems.append(f"{entry.label} is not in this backup; `skiff restore --host-path` finds another")
+    if missing:
+        command = restore_source.host_path_command(context, missing)
+        context.problems.append(f"its host directories are missing; before their pods start, run `{command}`")
+
+
 def _apply(context: RestoreContext) -> None:
+    _keep_excluded(context)
     layout = context.layout
     plan = context.plan
     moves = [*context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
@@ -515,30 +471,6 @@ def _import_images(context: RestoreContext) -> None:
             context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
 
 
-def _create_objects(context: RestoreContext) -> None:
-    config = settings.require(context.layout)
-    volumes = LocalPathVolumeStore(context.volumes_directory)
-    for saved in _local_path_pvs(context):
-        title = f"PVC {ClaimRecord.from_pv(saved.body)}"
-        node = inventory.volume_node_name(saved.body)
-        if path := volumes.locate(saved.name):  # its cluster or directory may differ
-            if node != config.node_name:
-                context.report(f"{title} was on node {node}, and now uses this node's copy")
-            saved.body["spec"] |= volume_source(path, is_sized_volume(saved.body))
-            saved.body["spec"]["nodeAffinity"] = node_affinity_for(config.node_name)
-            if is_sized_volume(saved.body) and not config.pool_bytes:
-                context.problems.append(f"{title} is restored, but its pods wait for `skiff up --pool-size` here")
-        else:
-            context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
-    accept = context.options.accept_namespace_labels
-    create = partial(namespace_restore.create, context.objects, SystemClock(), context.report, accept_labels=accept)
-    left_out = {entry.copy.body["metadata"]["uid"] for entry in context.copy.left_out} if context.copy else set()
-    context.problems += inventory.call_api(config, context.layout, partial(create, left_out=left_out))
-    if context.copy:
-        explain = partial(copy_report.explain, context.copy, context.report)
-        context.problems += inventory.call_api(config, context.layout, explain)
-
-
 def _report(context: RestoreContext) -> None:
     config = settings.require(context.layout)
     present = set(LocalPathVolumeStore(context.volumes_directory).names())
@@ -562,22 +494,26 @@ def _report(context: RestoreContext) -> None:
 _FETCH, _DOWNLOAD, _APPLY = Phase("fetch", _fetch), Phase("download", _download), Phase("apply", _apply)
 _CHOOSE_VOLUMES, _CHECK_UNUSED = Phase("choose-volumes", _choose_volumes), Phase("check-unused", _check_unused)
 _STOP, _IMAGES = Phase("stop-node", _stop_node), Phase("import-images", _import_images)
+_CHECK_EXCLUDED = Phase("check-excluded", _check_excluded_can_stay)
+_DIRECTORIES = Phase("host-directories", _name_host_directories)
 NODE_PHASES = (
     _FETCH,
     Phase("prepare-datastore", _prepare_datastore),
     _CHOOSE_VOLUMES,
+    _CHECK_EXCLUDED,
     _DOWNLOAD,
     _STOP,
     _APPLY,
     Phase("report", _report),
+    _DIRECTORIES,
 )
-VOLUMES_ONLY_PHASES = (_FETCH, _CHOOSE_VOLUMES, _DOWNLOAD, _STOP, _APPLY, _IMAGES)
-OTHER_NODE_PHASES = (Phase("cluster-volumes", _restore_other_node),)
-_CHECK_CONFLICTS = Phase("check-conflicts", _check_conflicts)
+VOLUMES_ONLY_PHASES = (_FETCH, _CHOOSE_VOLUMES, _CHECK_EXCLUDED, _DOWNLOAD, _STOP, _APPLY, _IMAGES, _DIRECTORIES)
+OTHER_NODE_PHASES = (Phase("cluster-volumes", _restore_other_node), _DIRECTORIES)
+_CHECK_CONFLICTS = Phase("check-conflicts", namespace_phases.check_conflicts)
 NAMESPACE_PHASES = (
-    Phase("pause-manifests", _pause_manifests),
+    Phase("pause-manifests", namespace_phases.pause_manifests),
     _FETCH,
-    Phase("read-objects", _read_objects),
+    Phase("read-objects", namespace_phases.read_objects),
     _CHECK_CONFLICTS,
     _CHOOSE_VOLUMES,
     _CHECK_UNUSED,
@@ -587,5 +523,6 @@ NAMESPACE_PHASES = (
     _CHECK_CONFLICTS,
     _APPLY,
     _IMAGES,
-    Phase("create-objects", _create_objects),
+    Phase("create-objects", namespace_phases.create_objects),
+    Phase("wait", namespace_phases.wait_for_applications),
 )

@@ -7,9 +7,9 @@ import os
 from collections.abc import Sequence
 
 from component_base.suggested_commands import shell_command
-from contracts.backup_manifests import Manifest
+from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
 from kubelet.volumes.local_path_store import DELETED, TrashedVolume
-from skiff.backup import copy_choice, repository_check, restore
+from skiff.backup import copy_choice, credentials, repository_check, restore
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind
 from skiff.backup.repository import Backups
 from skiff.backup.restore_context import RestoreContext
@@ -23,6 +23,8 @@ def select(context: RestoreContext) -> tuple[Manifest, str]:
     options, current = context.options, restore.current_settings(context.layout)
     node = options.node or (current.node_name if current else os.uname().nodename.lower())
     manifest = context.backups.find(options.snapshot) if options.snapshot else _default(context, node)
+    if manifest.namespace not in ("", options.namespace):
+        raise CommandError(f"backup {manifest.short_id} has only the namespace {manifest.namespace}; choose another")
     if options.volumes_only:
         node = manifest.nodes[0].name if len(manifest.nodes) == 1 and not options.node else node
         if not manifest.node(node).snapshot:
@@ -50,7 +52,7 @@ def select(context: RestoreContext) -> tuple[Manifest, str]:
 
 
 def _default(context: RestoreContext, node: str) -> Manifest:
-    options, found = context.options, context.backups.list()
+    options, found = context.options, [backup for backup in context.backups.list() if not backup.namespace]
     found = [b for b in found if (b.node(node).snapshot if options.volumes_only else b.datastore_nodes)]
     clusters = {backup.clusterId for backup in found if backup.node(node).snapshot}
     own, prefix = node_state.load(context.layout).cluster_id, f"{options.namespace}/"
@@ -74,7 +76,7 @@ def _check_nothing_is_newer(context: RestoreContext, manifest: Manifest) -> None
         )
     missed = context.backups.missed(manifest.clusterId)
     for known in reversed(context.backups.known):
-        if known.id in missed and known.sequence > manifest.sequence:
+        if known.id in missed and known.sequence > manifest.sequence and not known.namespace:
             raise CommandError(
                 f"the newer backup {known.id} is missing: {missed[known.id]}. "
                 f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
@@ -104,6 +106,16 @@ def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:
 def use_flag(claim: str, copy: str) -> str:
     """Returns the arguments by which the owner chooses a copy."""
     return shell_command("--use", f"{claim}={copy}")
+
+
+def host_path_command(context: RestoreContext, entries: Sequence[ManifestVolume]) -> str:
+    """Returns the command that restores the selected backup's host directories on the first entry's node."""
+    assert context.manifest is not None
+    flags = [f"--snapshot={context.manifest.short_id}"]
+    if context.manifest.repository not in credentials.repositories(context.layout):
+        flags += [f"--repository={context.manifest.repository}", "--password-file=FILE"]
+    paths = (f"--host-path={entry.label}" for entry in entries if entry.node == entries[0].node)
+    return shell_command("skiff restore", *flags, *paths)
 
 
 def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolume]) -> Choice:
@@ -138,7 +150,13 @@ def earlier_backup(context: RestoreContext, volume: str = "") -> Manifest | None
     assert context.manifest is not None
     backups = [backup for backup in context.backups.list() if backup.clusterId == context.manifest.clusterId]
     for backup in reversed(backups[: backups.index(context.manifest)]):
+        if backup.namespace:
+            continue
         copies = copy_choice.in_backups([backup], {volume: ""})
-        if any(not copy.flaw for copy in copies) if volume else backup.datastore_nodes:
+        if (
+            any(not copy.flaw and WHOLE_VOLUME not in copy.excluded for copy in copies)
+            if volume
+            else backup.datastore_nodes
+        ):
             return backup
     return None

@@ -161,7 +161,7 @@ def _qualities(backup: Manifest) -> dict[str, _Quality]:
             *manifests.saved_data(volume).quality,
         )
         for volume in backup.volumes
-        if volume.uid or not backup.node(volume.node).worker
+        if volume.is_expected or not backup.node(volume.node).worker
     }
 
 
@@ -179,7 +179,9 @@ def _last_of_periods(backups: Sequence[Manifest], policy: RetentionPolicy, now: 
 
 
 def _count_flaws(backup: Manifest) -> int:
-    return len(backup.defects) + sum(bool(manifests.saved_data(volume).flaw) for volume in backup.volumes if volume.uid)
+    return len(backup.defects) + sum(
+        bool(manifests.saved_data(volume).flaw) for volume in backup.volumes if volume.is_expected
+    )
 
 
 def _last_of_predecessors(

@@ -1,10 +1,12 @@
 """Applies a change to a backup schedule, and describes it. What the change omits keeps its value. Pure."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
 
 from component_base.durations import format_duration
-from contracts.storage_operations import DEFAULT_INTERVAL_SECONDS, ScheduleSpec
-from skiff.backup import storage_variables
+from contracts.storage_operations import DEFAULT_INTERVAL_SECONDS, HostPath, ScheduleSpec
+from skiff.backup import host_paths, storage_variables
 from skiff.backup.credentials import StoredSchedule
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
@@ -41,6 +43,20 @@ def changed_access(
     return RepositoryAccess(location, password or stored.password, environment)
 
 
+def changed_host_paths(current: Sequence[HostPath], change: ScheduleChange, node: str) -> tuple[HostPath, ...]:
+    """Returns a schedule's directories after `change`, which is made on `node`. Raises CommandError."""
+    entries, named = {str(entry): entry for entry in current}, dict[str, bool | None]()
+    for paths, exclude in ((change.include_path, False), (change.exclude_path, True), (change.remove_path, None)):
+        for location in (host_paths.parse(path, node) for path in paths):
+            if named.setdefault(key := str(location), exclude) != exclude:
+                raise CommandError(f"{location} can only be either included, excluded or removed")
+            if exclude is None:
+                entries.pop(key, None)
+            elif key not in entries or entries[key].exclude != exclude:
+                entries[key] = replace(location, exclude=exclude)
+    return tuple(entries[key] for key in sorted(entries))
+
+
 def describe(spec: ScheduleSpec) -> dict[str, str]:
     """Returns a schedule's settings by their keys in config.yaml."""
     return {
@@ -54,6 +70,8 @@ def describe(spec: ScheduleSpec) -> dict[str, str]:
         "keep-monthly": str(spec.keepMonthly),
         "expire": str(spec.expire).lower(),
         "verify-every": format_duration(spec.verifyIntervalSeconds) if spec.verifyIntervalSeconds else "never",
+        "include-path": ", ".join(str(entry) for entry in spec.hostPaths if not entry.exclude) or "none",
+        "exclude-path": ", ".join(str(entry) for entry in spec.hostPaths if entry.exclude) or "none",
     }
 
 

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from contracts import pod_pause
+from contracts.backup_manifests import WHOLE_VOLUME
 from contracts.local_path_volumes import VOLUME_NAME
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import file_move_journal, inventory, parent_snapshots, pause_policy
+from skiff.backup import exclusions, file_move_journal, host_paths, inventory, parent_snapshots, pause_policy
 from skiff.backup.capture import pause
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError, Entry, Scan, filesystem_time_ns, scan, walk
@@ -22,6 +23,7 @@ from skiff.backup.catalog import MAX_BYTES, Consistency, VolumeBackup
 from skiff.backup.restic import Restic, ResticError
 from skiff.backup.restic_output import listed_name
 from skiff.backup.volume_data import SCRATCH
+from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.sized_volumes.pool import Pool
 
@@ -64,6 +66,11 @@ class VolumeUploader:
     report: Callable[[str], None]
     #: The volumes that the repository has a backup of.
     earlier_volumes: Collection[str] = ()
+    #: By name, those among the volumes that are host directories. `claims` has their NODE:DIRECTORY.
+    host_directories: Mapping[str, host_paths.Directory] = field(default_factory=dict)
+    written_directories: pause_policy.WrittenDirectories = pause_policy.no_directories
+    #: By volume; see `exclusions`.
+    excluded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     #: By volume, why its unchanged files were read too.
@@ -83,20 +90,47 @@ class VolumeUploader:
         stored: dict[str, VolumeBackup] = {}
         self._started, self._unallocated_bytes = SystemClock().monotonic(), 0
         self._deadline = self._started + BASE_TIMEOUT_SECONDS
-        for group in pause_policy.groups({name: self.claims[name] for name in names}, pods):
+        for name in names:
+            if WHOLE_VOLUME in self.excluded.get(name, ()):
+                stored[name] = self._store_empty(name)
+        claims = {name: self.claims[name] for name in names if name not in stored}
+        for group in pause_policy.groups(claims, pods, self.written_directories):
             self.report(f"backing up {self._title(group)}")
             file_move_journal.remove(self.directory / SCRATCH)
             try:
                 held = set(filter(self._is_held, group))  # a release during the upload comes too late for it
-                writers = pause_policy.writers([self.claims[name] for name in group], pods)
+                writers = pause_policy.writers([self.claims[name] for name in group], pods, self.written_directories)
                 for name, volume in self._store_group(group, writers).items():
-                    stored[name] = replace(volume, group=group[0] if len(group) > 1 else "")
+                    excluded = self.excluded.get(name, ())
+                    stored[name] = replace(volume, group=group[0] if len(group) > 1 else "", excluded=excluded)
                     if name in held:  # an exact copy of torn files is torn
                         stored[name] = replace(stored[name], consistency=Consistency.INCONSISTENT)
                         self.warnings.append(f"{self._title([name])} is on hold, so its backup is marked inconsistent")
             finally:
                 file_move_journal.remove(self.directory / SCRATCH)
         return stored
+
+    def _store_empty(self, name: str) -> VolumeBackup:
+        """Stores only an excluded volume's owner and mode, with which its pods can start after a loss."""
+        empty = self.directory / SCRATCH / name
+        try:
+            file_move_journal.remove(empty.parent)
+            empty.mkdir(parents=True)
+            with Pool(LocalPathVolumeStore(self.directory)).files(name) as live:
+                self._check_exclusions(name, live)
+                exclusions.copy_owner_and_mode(live, empty)
+            snapshot, _ = self.restic.backup(empty.parent, [name], self.host, self.tags, quiet=True)
+        except (ResticError, OSError) as error:
+            self.problems.append(f"{self._title([name])} is not backed up: {error}")
+            return VolumeBackup()
+        finally:
+            file_move_journal.remove(empty.parent)
+        self.report(f"{self._title([name])} is excluded")
+        return VolumeBackup(snapshot=snapshot, consistency=Consistency.CONSISTENT, excluded=(WHOLE_VOLUME,))
+
+    def _check_exclusions(self, name: str, files: Path) -> None:
+        found = (f"{self._title([name])} {text}" for text in exclusions.warnings(files, self.excluded.get(name, ())))
+        self.warnings += [warning for warning in found if warning not in self.warnings]
 
     def without_repair_pods(self, pods: Sequence[Obj]) -> list[Obj]:
         """Returns the pods whose hooks may run. On a held volume, a hook would replace the good dump by a bad one."""
@@ -123,12 +157,16 @@ class VolumeUploader:
                     self.report(f"took a snapshot of {self._title(names)}; writes waited for {seconds:.3f}s")
                     stored = self._describe_live(names, self._copy_live(names)[0], pods, "", is_snapshot=True)
                     return {name: replace(volume, pause_seconds=round(seconds, 3)) for name, volume in stored.items()}
-            try:
-                self._paths = {name: stack.enter_context(pool.files(name)) for name in names}
-            except OSError as error:
-                self.problems.append(f"{self._title(names)} is not backed up: {error}")
-                return {name: VolumeBackup() for name in names}
-            return self._store_live(names, pods)
+            self._paths = {}
+            for name in names:
+                directory = self.host_directories.get(name)
+                try:
+                    files = host_paths.mounted(self.layout, directory) if directory else pool.files(name)
+                    self._paths[name] = stack.enter_context(files)
+                except (CommandError, OSError) as error:
+                    self.problems.append(f"{self._title([name])} is not backed up: {error}")
+            failed = {name: VolumeBackup() for name in names if name not in self._paths}
+            return failed | self._store_live(list(self._paths), pods)
 
     def _store_live(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
         copies, reason = self._copy_live(names)
@@ -157,14 +195,18 @@ class VolumeUploader:
                 mapped |= self._writers(self._writing_pods(names)).mapped_inodes()
             except (CaptureError, OSError) as error:
                 reason = str(error)
-            before = scan(self._paths[name], mapped, others=[copy.before for copy in copies.values()])
+            self._check_exclusions(name, self._paths[name])
+            others = [copy.before for copy in copies.values()]
+            before = scan(self._paths[name], mapped, others=others, excluded=self.excluded.get(name, ()))
             copies[name] = _LiveCopy(self._paths[name], before)
 
         def upload(name: str) -> None:
             self._upload(copies[name], can_be_parent=not reason)
 
         def scan_after(name: str) -> None:
-            copies[name].after = scan(self._paths[name], mapped, others=later_scans)
+            copies[name].after = scan(
+                self._paths[name], mapped, others=later_scans, excluded=self.excluded.get(name, ())
+            )
             later_scans.append(copies[name].after)
 
         for step in (scan_before, upload, scan_after):
@@ -174,7 +216,7 @@ class VolumeUploader:
                 except (CaptureError, ResticError, OSError) as error:
                     self.restic.snapshots()  # raises if the repository is at fault
                     copies.pop(name, None)
-                    if os.path.lexists(self.directory / name):
+                    if self._exists(name):
                         self.problems.append(f"{self._title([name])} is not backed up: {error}")
             names = list(copies)
         return list(copies.values()), reason
@@ -208,13 +250,15 @@ class VolumeUploader:
         timeout = self._deadline - SystemClock().monotonic()
         if timeout <= 0:
             raise CaptureError("its namespace's volumes take too long to read")
-        return self.restic.backup(directory, names, self.host, self.tags, parent, exclude, timeout)
+        empty = [f"{name}/{path}" for name in names for path in self.excluded.get(name, ())]
+        return self.restic.backup(directory, names, self.host, self.tags, parent, exclude, timeout, empty=empty)
 
     def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[list[str]]]:
         """Returns the volume's previous snapshot, if any, and batches of the files that are not to be taken from it."""
         try:
             parent = parent_snapshots.load(record, self.trusted_snapshots)
-            return parent.snapshot, parent_snapshots.exclusion_batches(volume.name, walk(volume), parent.racy)
+            entries = walk(volume, self.excluded.get(volume.name, ()))
+            return parent.snapshot, parent_snapshots.exclusion_batches(volume.name, entries, parent.racy)
         except parent_snapshots.FullReadError as error:
             if record.exists() or volume.name in self.earlier_volumes:
                 self.full_reads[volume.name] = str(error)
@@ -228,7 +272,8 @@ class VolumeUploader:
         for copy in copies:
             copy.after.check_capturable()
             copied = {path: e for path, e in self._stored_entries(copy).items() if not copy.before.window.covers(e)}
-            group.append(StagedChanges(copy.path, copied, self.directory / SCRATCH / copy.path.name, budget))
+            scratch, excluded = self.directory / SCRATCH / copy.path.name, self.excluded.get(copy.path.name, ())
+            group.append(StagedChanges(copy.path, copied, scratch, budget, excluded))
 
         def find_writers() -> tuple[pause.Writers, float]:
             pods = self._writing_pods(names)  # some may have started during the upload
@@ -275,7 +320,7 @@ class VolumeUploader:
                 f"{self._title(names)} is not crash-consistent, so a database in it may be corrupt: "
                 f"{reason or 'it changed, and its pods were not paused'}. {pause_policy.ADVICE}"
             )
-        stored = {name: VolumeBackup() for name in names if os.path.lexists(self.directory / name)}
+        stored = {name: VolumeBackup() for name in names if self._exists(name)}
         for copy in copies:
             title, defect = self._title([copy.path.name]), ""
             if copy.before.has_long_paths or copy.after.has_long_paths:
@@ -302,13 +347,19 @@ class VolumeUploader:
         return False
 
     def _writing_pods(self, names: Sequence[str]) -> list[Obj]:
-        return pause_policy.writers([self.claims[name] for name in names], self.list_pods())
+        return pause_policy.writers([self.claims[name] for name in names], self.list_pods(), self.written_directories)
 
     def _writers(self, pods: Sequence[Obj]) -> pause.Writers:
         return pause.Writers(self.layout.kubelet_root / pod_pause.SOCKET, [pod["metadata"]["uid"] for pod in pods])
 
+    def _exists(self, name: str) -> bool:
+        """Returns False for a volume that was deleted meanwhile."""
+        return name in self.host_directories or os.path.lexists(self.directory / name)
+
     def _title(self, names: Sequence[str]) -> str:
-        return f"PVC {', '.join(self.claims[name] for name in names)}"
+        claims = ", ".join(self.claims[name] for name in names if name not in self.host_directories)
+        directories = [self.claims[name] for name in names if name in self.host_directories]
+        return ", ".join([*([f"PVC {claims}"] if claims else []), *directories])
 
 
 def _describe(copy: _LiveCopy, consistency: Consistency) -> VolumeBackup:
@@ -317,4 +368,5 @@ def _describe(copy: _LiveCopy, consistency: Consistency) -> VolumeBackup:
         consistency=consistency,
         allocated_bytes=copy.after.allocated_bytes,
         apparent_bytes=min(copy.after.apparent_bytes, MAX_BYTES),
+        is_empty=len(copy.after.entries) == 1,
     )

@@ -4,7 +4,7 @@ import os
 import secrets
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from itertools import islice
 from pathlib import Path
 
@@ -15,9 +15,17 @@ from component_base import mount_table
 from component_base.clock import SystemClock
 from component_base.durability import make_directories, rename, write_private
 from component_base.logs import escape_control_chars
-from kubelet.volumes.local_path_store import COPIES, DIVERGED, POOL, REPLACED, ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import (
+    COPIES,
+    DELETED,
+    DIVERGED,
+    POOL,
+    REPLACED,
+    ClaimRecord,
+    LocalPathVolumeStore,
+)
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import file_move_journal
+from skiff.backup import exclusions, file_move_journal
 from skiff.backup.capture import changes
 from skiff.backup.capture.scan import CaptureError
 from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
@@ -30,6 +38,8 @@ from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources, storage_checks
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
+from skiff.sized_volumes import xfs
+from skiff.sized_volumes.pool import Pool
 
 #: Inside the volumes directory, so that a complete volume appears by a rename.
 STAGING = ".incoming"
@@ -101,6 +111,21 @@ def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tu
     return moves, describe_unreadable(unreadable) if unreadable else ""
 
 
+def keep_excluded(store: LocalPathVolumeStore, name: str, restored: Path, excluded: Sequence[str]) -> None:
+    """Calls `exclusions.keep` with a volume's live copy, or else with the deleted one in the trash, if any."""
+    deleted = [entry.path for entry in store.recoverable() if (entry.volume, entry.reason) == (name, DELETED)]
+    present = next(filter(store.has_data, (store.directory / name, *deleted[-1:])), None)
+    if present is None or not excluded:
+        return
+    with ExitStack() as stack:
+        if (image := store.image_of(present)) and present == store.directory / name:
+            present = stack.enter_context(Pool(store).files(name))
+        elif image:
+            present = stack.enter_context(Pool(store).work_directory()) / name
+            xfs.mount(image, present, read_only=True)
+        exclusions.keep(present, restored, excluded, changes.SpaceBudget(store.directory).remaining)
+
+
 def _stage_generation(copies: VolumeCopies, backup: NodeBackup, staging: Path, repair_id: str) -> list[Move]:
     """Returns the moves that give a restored volume its generation. It stays known if another node has a later one."""
     state, generation = replace(copies.state(), repairId=repair_id), backup.volume(copies.volume).generation
@@ -128,9 +153,13 @@ def extract(restic: Restic, volume: VolumeBackup, name: str, staging: Path, room
     if not volume.snapshot:
         raise CommandError("this backup lacks its data")
     size = volume.allocated_bytes if restic.restores_holes else volume.apparent_bytes
-    if size > room:
-        hint = "; restic 0.15 or later keeps its files sparse" if volume.allocated_bytes <= room else ""
-        raise NoSpaceError(f"it needs {size / 1e6:.0f} MB in {staging.parent}, which can spare {room / 1e6:.0f}{hint}")
+    # Until they are merged, both versions of each changed file take space.
+    changed = min(size, restic.size(volume.changes, changes.FILES)) if volume.changes and 2 * size > room else 0
+    if (size := size + changed) > room:
+        hint = "; restic 0.15 or later keeps its files sparse" if volume.allocated_bytes + changed <= room else ""
+        raise NoSpaceError(
+            f"it needs {size / 1e6:.0f} MB in {staging.resolve().parent}, which can spare {room / 1e6:.0f}{hint}"
+        )
     target, captured = staging / name, staging / "changes"
     unreadable = _relative(restic.restore_readable(volume.snapshot, [name], staging))
     try:

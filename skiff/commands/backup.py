@@ -30,7 +30,7 @@ from skiff.backup import (
 from skiff.backup.repository import Backups, cluster_id_of
 from skiff.backup.restic import read_password
 from skiff.backup.schedules import backup_lock
-from skiff.commands import backup_printing
+from skiff.commands import backup_files, backup_printing
 from skiff.commands.backup_old_forms import BackupGroup
 from skiff.commands.backup_schedule import schedule_group
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
@@ -41,6 +41,8 @@ from skiff.commands.repository_options import (
     exit_if_incomplete,
     named_repository,
     open_backups,
+    require_backups,
+    warn,
 )
 from skiff.commands.token import require_control_plane
 from skiff.ctl.printing.columns import print_table
@@ -69,6 +71,8 @@ def backup() -> None:
 
 
 backup.add_command(schedule_group)
+backup.add_command(backup_files.list_files)
+backup.add_command(backup_files.extract)
 
 
 @backup.command()
@@ -120,11 +124,11 @@ def list_backups(state_dir: Path, repository: str, password_file: Path | None, s
     if files and (repository or schedule_name):
         fail("pass either --files or --repository", 2)
     access = named_repository(repository, password_file, schedule_name)
-    backups = None if files else open_backups(layout, access, schedule_name, _warn)
+    backups = None if files else open_backups(layout, access, schedule_name, warn)
     if backups is None or not backups.repositories:
         _list_files(layout)
         if not files:
-            _warn("These are only this node's backup files; pass --repository, or run this on a control-plane node.")
+            warn("These are only this node's backup files; pass --repository, or run this on a control-plane node.")
         return
     found = backups.list(with_workers=True)
     backup_printing.print_list(found, SystemClock().now())
@@ -148,7 +152,7 @@ def show(
     output: str | None,
 ) -> None:
     """Show the nodes and volumes in a backup, and why any are missing. The default is the newest backup."""
-    backups = _require_backups(Layout.of(state_dir), repository, password_file, schedule_name)
+    backups = require_backups(Layout.of(state_dir), repository, password_file, schedule_name)
     manifest = _newest(backups, Layout.of(state_dir)) if identifier is None else backups.find(identifier)
     if output:
         click.echo(msgspec.json.format(msgspec.json.encode(manifest)))
@@ -165,7 +169,7 @@ def show(
 @click.option(
     "--scratch-dir",
     type=click.Path(path_type=Path, file_okay=False, exists=True),
-    help="Where to restore to. Default: the volumes' disk.",
+    help="Where the datastore and images are restored. Default: the volumes' disk.",
 )
 def verify(
     identifier: str | None,
@@ -175,10 +179,10 @@ def verify(
     schedule_name: str,
     scratch_dir: Path | None,
 ) -> None:
-    """Restore a backup to scratch space as a test, and compare its checksums.
+    """Read a whole backup as a test, and compare its checksums.
 
     ID is from `skiff backup list`; the default is the newest backup. This control-plane node reads the parts of all
-    nodes. What does not fit on its disk is compared without being stored.
+    nodes. Volumes are streamed, so they need no space.
     """
     report = ProgressPrinter(SystemClock()).report
     if identifier is not None and not re.fullmatch("[0-9a-f]+", identifier):
@@ -186,7 +190,7 @@ def verify(
     if scratch_dir is not None and untrusted_writer(scratch_dir.absolute()):
         fail("--scratch-dir needs a directory that only root can change, such as one from `mktemp -d`", 2)
     layout, _ = require_control_plane(state_dir)
-    backups = _require_backups(layout, repository, password_file, schedule_name)
+    backups = require_backups(layout, repository, password_file, schedule_name)
     manifest = backups.find(identifier) if identifier else _newest(backups, layout)
     if launch.supervisor_pid(layout):
         access, options = backups.repositories[manifest.repository].access(), Options(manifest.id, scratch_dir)
@@ -218,7 +222,7 @@ def delete(
     The ID of a backup that has vanished acknowledges its loss.
     """
     layout, _ = require_control_plane(state_dir)
-    backups = _require_backups(layout, repository, password_file, schedule_name)
+    backups = require_backups(layout, repository, password_file, schedule_name)
     deletion = backup_deletion.plan(backups, cluster_id_of(layout), identifiers)
     if deletion.backups:
         backup_printing.print_list(deletion.backups, SystemClock().now())
@@ -249,19 +253,8 @@ def write_scheduled_file(state_dir: Path) -> None:
     _run_file_schedule(*require_control_plane(state_dir), ProgressPrinter(SystemClock()).report)
 
 
-def _warn(text: str) -> None:
-    click.echo(text, err=True)
-
-
-def _require_backups(layout: Layout, repository: str, password_file: Path | None, schedule_name: str) -> Backups:
-    backups = open_backups(layout, named_repository(repository, password_file, schedule_name), schedule_name, _warn)
-    if not backups.repositories:
-        fail("this node has no backup schedule; pass --repository and --password-file")
-    return backups
-
-
 def _newest(backups: Backups, layout: Layout) -> Manifest:
-    last = {manifest.clusterId: manifest for manifest in backups.list()}
+    last = {manifest.clusterId: manifest for manifest in backups.list() if not manifest.namespace}
     own = last.get(node_state.load(layout).cluster_id)
     return copy_choice.choose_backup([own] if own else list(last.values()), "pass an ID")
 

@@ -6,7 +6,7 @@ import click
 
 from apimachinery import timestamps
 from contracts.backup_manifests import Manifest
-from skiff.backup import manifests
+from skiff.backup import exclusions, manifests
 from skiff.ctl.printing.columns import print_table
 
 CLOCK_TOLERANCE_SECONDS = 300.0
@@ -25,7 +25,7 @@ def print_list(backups: Sequence[Manifest], now: float) -> None:
                 _schedule(backup),
                 ",".join(node.name for node in backup.nodes if node.snapshot),
                 ",".join(_notes(backup, now)) or "-",
-                ",".join(f"{volume.claim}({manifests.saved_data(volume)})" for volume in backup.volumes) or "-",
+                ",".join(f"{volume.label}({manifests.saved_data(volume)})" for volume in backup.volumes) or "-",
                 backup.repository,
             )
         )
@@ -53,18 +53,19 @@ def print_manifest(backup: Manifest, now: float) -> None:
     print_table([("NODE", "SNAPSHOT", "DATASTORE", "NOTES"), *nodes])
     volumes = [
         (
-            volume.claim if volume.claimUid or backup.is_legacy else f"({volume.claim})",
+            volume.label if volume.claimUid or volume.hostPath or backup.is_legacy else f"({volume.claim})",
             volume.name,
             volume.node,
             str(volume.generation),
             f"{volume.allocatedBytes / 1e6:.1f}MB" if volume.snapshot else "-",
             f"missing: {volume.missing}" if volume.missing else str(manifests.saved_data(volume)),
+            exclusions.describe(volume.excluded) or "-",
         )
         for volume in backup.volumes
     ]
     if volumes:
         click.echo()
-        print_table([("PVC", "VOLUME", "NODE", "GENERATION", "SIZE", "STATE"), *volumes])
+        print_table([("PVC", "VOLUME", "NODE", "GENERATION", "SIZE", "STATE", "EXCLUDED"), *volumes])
 
 
 def _schedule(backup: Manifest) -> str:
@@ -74,6 +75,8 @@ def _schedule(backup: Manifest) -> str:
 def _notes(backup: Manifest, now: float) -> list[str]:
     notes = {*backup.defects, *(defect for node in backup.nodes for defect in node.defects)}
     notes |= {f"lacks-node-{node.name}" for node in backup.nodes if not node.snapshot}
+    if backup.namespace:
+        notes.add(f"before-rollback-of-{backup.namespace}")
     if backup.is_legacy:
         notes.add("no-manifest")
     if backup.time > now + CLOCK_TOLERANCE_SECONDS:

@@ -21,6 +21,7 @@ from skiff.backup import (
     attempts,
     credentials,
     file_destination,
+    host_paths,
     legacy_schedule,
     retention,
     schedule_changes,
@@ -49,6 +50,10 @@ _NAME = single_option("--name", default="", help="The schedule. Default: the onl
 def _keep_option(name: str, periods: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     text = f"Also keep the last backup of each of this many {periods}. At first: 0."
     return click.option(f"--keep-{name}", type=click.IntRange(0), help=text)
+
+
+def _path_option(name: str, text: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    return click.option(f"--{name}-path", multiple=True, metavar="[NODE:]DIRECTORY", help=f"{text} Repeatable.")
 
 
 @click.group("schedule")
@@ -95,6 +100,9 @@ def show(state_dir: Path) -> None:
     help="Whether old backups are removed. Turn it off for storage that forbids deletion. At first: yes.",
 )
 @click.option("--verify-every", metavar="TIME", help="Interval between test restores, or `never`. At first: never.")
+@_path_option("include", "Also back up this directory of a host, such as that of a hostPath or `local` volume.")
+@_path_option("exclude", "This directory needs no backup, even if it is inside an included one.")
+@_path_option("remove", "Undo --include-path or --exclude-path. Existing backups stay until they expire.")
 @YES
 def set_schedule(state_dir: Path, name: str, yes: bool, **flags: Any) -> None:
     """Create or change a schedule of backups to a repository. Run this on a control-plane node.
@@ -111,10 +119,15 @@ def set_schedule(state_dir: Path, name: str, yes: bool, **flags: Any) -> None:
     """
     report, change = ProgressPrinter(SystemClock()).report, ScheduleChange(**flags)
     _check_change(name, change)
-    layout, _ = require_control_plane(state_dir)
+    layout, config = require_control_plane(state_dir)
     update = ScheduleUpdate(layout, name, report)
     planned = update.plan(change, os.environ if change.repository else {})
     _check_not_configured(layout, update, planned)
+    for location in (host_paths.parse(path, config.node_name) for path in change.remove_path):
+        if not update.current or str(location) not in map(str, update.current.spec.hostPaths):
+            fail(f"--remove-path: the schedule has no {location}; see `skiff backup schedule show`")
+    included = [str(host_paths.parse(path, config.node_name)) for path in change.include_path]
+    planned = update.resolve_host_paths(planned, included)
     if not (change.repository or change.environment_file):
         _report_ignored_variables(planned.access, report)
     # Only a command that names a retention confirms one.
@@ -126,6 +139,8 @@ def set_schedule(state_dir: Path, name: str, yes: bool, **flags: Any) -> None:
     kept = f"the last {planned.spec.keep} are kept" if planned.spec.expire else "none expires"
     report(f"all nodes are scheduled {schedule_changes.describe_timing(planned.spec)}; {kept}")
     if update.has_backups:  # another one would displace the oldest
+        if included:
+            report("the next backup has these directories; `skiff backup schedule run` makes it now")
         problems = cluster.run(layout, report, partial(schedule.distribute, name=update.name))
         exit_if_incomplete("change, which the next backup passes on again,", problems)
     else:
@@ -258,6 +273,8 @@ def _check_not_configured(layout: Layout, update: ScheduleUpdate, planned: Store
         return
     location = str(RepositoryAccess.of(change.repository or "", "", {}))
     configured = change.apply(replace(planned.spec, repository=location), "UTC", SystemClock().now())
+    entries = schedule_changes.changed_host_paths(configured.hostPaths, change, settings.require(layout).node_name)
+    configured = replace(configured, hostPaths=entries)
     undone = schedule_changes.describe_difference(*map(schedule_changes.describe, (planned.spec, configured)))
     if not undone and update.current and planned.access != update.current.access:
         with suppress(OSError):  # then a start changes nothing

@@ -35,6 +35,7 @@ PASSWORD_FILE = click.option(
 SCHEDULE = single_option(
     "--schedule", "schedule_name", default="", metavar="NAME", help="Use this schedule's repository."
 )
+SNAPSHOT = single_option("--snapshot", metavar="ID", help="The backup, from `skiff backup list`. Default: the newest.")
 #: Backups are needed most while the API has no quorum.
 API_SECONDS = 20.0
 
@@ -84,6 +85,18 @@ def open_backups(layout: Layout, access: RepositoryAccess | None, schedule_name:
         if launch.supervisor_pid(layout):
             return cluster.run(layout, report, query)
     return Backups(accesses or list(credentials.repositories(layout).values()), report)
+
+
+def require_backups(layout: Layout, repository: str, password_file: Path | None, schedule_name: str) -> Backups:
+    """Calls `open_backups` with a command's flags, and exits unless there is a repository."""
+    backups = open_backups(layout, named_repository(repository, password_file, schedule_name), schedule_name, warn)
+    if not backups.repositories:
+        fail("this node has no backup schedule; pass --repository and --password-file")
+    return backups
+
+
+def warn(text: str) -> None:
+    click.echo(text, err=True)
 
 
 def exit_if_incomplete(operation: str, problems: list[str]) -> None:

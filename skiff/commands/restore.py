@@ -11,7 +11,7 @@ import click
 from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from skiff.backup import restore_phases as phases
-from skiff.backup.repository import prune_lock
+from skiff.backup.repository import Backups, prune_lock
 from skiff.backup.restore_context import RestoreOptions
 from skiff.backup.schedules import backup_lock
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail, single_option
@@ -19,23 +19,35 @@ from skiff.commands.repository_options import (
     PASSWORD_FILE,
     REPOSITORY,
     SCHEDULE,
+    SNAPSHOT,
     USE,
     exit_if_incomplete,
     named_repository,
     open_backups,
+    require_backups,
 )
-from skiff.commands.token import call_api, require_control_plane
+from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
 from skiff.node import workflow
 from skiff.node.config import settings
 from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.host import preflight
 from skiff.node.membership import cluster_identity
 from skiff.node.supervisor import launch
-from skiff.storage import claim_restore
+from skiff.storage import claim_restore, host_directories
 
 _NEEDS_REPOSITORY = (
     "--snapshot, --use, --node, --volumes-only and --overwrite-volumes need --repository; a file has no volumes. "
     "For a worker's volumes, run `skiff restore --volumes-only --node NAME` on a control-plane node"
+)
+
+
+TIMEOUT = click.option(
+    "--timeout",
+    default="5m",
+    show_default=True,
+    metavar="TIME",
+    callback=lambda _context, _option, text: parse_duration_flag("--timeout", text, 2),
+    help="How long to wait until what ran in the namespace runs again. With 0, that is not checked.",
 )
 
 
@@ -98,20 +110,20 @@ def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
         if value is not None and (dns1123_label(first) or (dns1123_subdomain(second) if pvc else slash)):
             fail(f"{flag}: {value!r} is not a valid {'NAMESPACE/PVC' if pvc else 'namespace'}", 2)
     flags["new_name"] = "" if new_name in (None, pvc or namespace) else new_name
-    if flags["include"] and (pvc or not flags["new_name"]):
-        fail("--include needs --namespace, and --as with another name", 2)
+    if flags["include"] and (not namespace or flags["volumes_only"]):
+        fail("--include needs --namespace", 2)
     if pvc:
         namespace, _, flags["claim"] = pvc.partition("/")
     return namespace
 
 
-@click.command(short_help="Restore the cluster, a namespace or a PVC.")
+@click.command(short_help="Restore the cluster, a namespace, a PVC or a directory.")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True), required=False)
 @STATE_DIR
 @REPOSITORY
 @PASSWORD_FILE
 @SCHEDULE
-@single_option("--snapshot", metavar="ID", help="The backup to restore, from `skiff backup list`. Default: the newest.")
+@SNAPSHOT
 @USE
 @single_option(
     "--node",
@@ -121,12 +133,20 @@ def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
 )
 @single_option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
 @single_option("--pvc", metavar="NAMESPACE/PVC", help="Restore only this PVC into the running cluster.")
-@click.option("--as", "new_name", metavar="NAME", help="Restore the namespace, or the NAMESPACE/PVC, under this name.")
+@click.option(
+    "--host-path",
+    "paths",
+    multiple=True,
+    metavar="[NODE:]DIRECTORY",
+    help="Restore only this directory of a host, and keep the files that it has. Repeatable.",
+)
+@click.option("--accept-other-disk", is_flag=True, help="With --host-path: this host lacks the disk that it was on.")
+@click.option("--as", "new_name", metavar="NAME", help="Restore the namespace, NAMESPACE/PVC or directory as this one.")
 @click.option(
     "--include",
     multiple=True,
     metavar="RESOURCE[/NAME]",
-    help="With --namespace and --as: also copy these objects, although they can act on the original. Repeatable.",
+    help="With --namespace: also create these objects, which a restore without it lists as left out. Repeatable.",
 )
 @click.option("--to", "destination", default="", metavar="NODE", help="Restore their volumes onto this node.")
 @click.option(
@@ -160,7 +180,8 @@ def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
     is_flag=True,
     help="After a restore on a new host, once the original is gone: resume backups, ACME and load balancers.",
 )
-@click.option("--yes", "-y", is_flag=True, help="Replace the datastore without a prompt. Does not cover volumes.")
+@TIMEOUT
+@click.option("--yes", "-y", is_flag=True, help="Replace the datastore or --host-path without a prompt, but no PVC.")
 def restore(
     state_dir: Path,
     repository: str,
@@ -170,6 +191,7 @@ def restore(
     overwrite: bool | None,
     yes: bool,
     resume: bool,
+    timeout: float,
     **flags: Any,
 ) -> None:
     """Restore from FILE or a repository, in place or on a new host; then run `skiff up`.
@@ -189,6 +211,15 @@ def restore(
         require_control_plane(state_dir)
         report("resumed" if call_api(layout, cluster_identity.resume) else "nothing is suspended")
         return
+    paths, accept_other_disk = flags.pop("paths"), flags.pop("accept_other_disk")
+    if paths or accept_other_disk:
+        target = _host_path_options(
+            paths, accept_other_disk, flags | {"namespace": namespace, "overwrite": overwrite is not None}
+        )
+        _restore_host_paths(
+            layout, require_backups(layout, repository, password_file, schedule_name), paths, target, yes
+        )
+        return
     if namespace == "":  # an unset shell variable must not restore the whole cluster
         fail("--namespace: the name is empty", 2)
     namespace = _parse_names(namespace, flags)
@@ -203,16 +234,52 @@ def restore(
             overwrite or any(flags[name] for name in ("snapshot", "volumes_only", "copies", "node"))
         ):
             fail(_NEEDS_REPOSITORY, 2)
-        options = RestoreOptions(repository=access, namespace=namespace or "", overwrite=overwrite, **flags)
-        with ExitStack() as locks:
-            if layout.run.exists():
-                locks.enter_context(backup_lock(layout, report))
-                locks.enter_context(prune_lock(layout, report, is_reader=True))
-            locks.enter_context(workflow.lock(layout, report))
-            prompts = RestorePrompts(yes, overwrite)
-            problems = phases.run(layout, options, prompts, report, claim_restore.restore_volumes, backups)
+        options = RestoreOptions(
+            repository=access, namespace=namespace or "", overwrite=overwrite, timeout=timeout, **flags
+        )
+        _run(layout, options, backups, RestorePrompts(yes, overwrite), report)
     except OSError as error:
         fail(f"cannot restore to {layout.state}: {error}")
+
+
+def _host_path_options(
+    paths: Sequence[str], accept_other_disk: bool, flags: dict[str, Any]
+) -> host_directories.Options:
+    if not paths:
+        fail("--accept-other-disk needs --host-path", 2)
+    snapshot, target, node = (flags.pop(name) for name in ("snapshot", "new_name", "destination"))
+    if any(flags.values()):
+        fail("--host-path restores only directories; it goes with --snapshot, --as, --to and --accept-other-disk", 2)
+    if "" in (snapshot, target):
+        fail("the value of --snapshot or --as is empty", 2)
+    return host_directories.Options(snapshot or "", target or "", node, accept_other_disk)
+
+
+def _restore_host_paths(
+    layout: Layout, backups: Backups, paths: Sequence[str], options: host_directories.Options, yes: bool
+) -> None:
+    report = ProgressPrinter(SystemClock()).report
+    try:
+        planned = host_directories.DirectoryRestore.plan(layout, backups, paths, options, report)
+        click.echo(planned.describe())
+        if not yes and not confirm_or_exit("Continue?", "--yes"):
+            fail("nothing was changed")
+        exit_if_incomplete("restore", planned.run())
+    except OSError as error:
+        fail(f"cannot restore {', '.join(paths)}: {error}; fix this, and run the command again")
+
+
+def _run(
+    layout: Layout, options: RestoreOptions, backups: Backups | None, prompts: RestorePrompts, report: workflow.Reporter
+) -> None:
+    with ExitStack() as locks:
+        if layout.run.exists():
+            locks.enter_context(backup_lock(layout, report))
+            locks.enter_context(prune_lock(layout, report, is_reader=True))
+        locks.enter_context(workflow.lock(layout, report))
+        problems = phases.run(
+            layout, options, prompts, report, claim_restore.restore_volumes, backups, host_directories.has_files
+        )
     if not problems:
         report("restored")
     if not launch.supervisor_pid(layout):

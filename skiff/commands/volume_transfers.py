@@ -14,6 +14,7 @@ from contracts.storage_operations import TransferSpec, TransferVolume
 from contracts.volume_records import LIVE, Copy
 from kinds.parts import ages
 from skiff.backup.repository import Backups
+from skiff.commands.backup_contents import print_backup_contents
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
 from skiff.commands.node_options import parse_seconds
 from skiff.commands.repository_options import (
@@ -88,6 +89,7 @@ def status(state_dir: Path) -> None:
         print_table([("PVC", "STATE", "NODE", "REPLICA", "REPLICATED", "BACKED-UP", "VERIFIED"), *sorted(rows)])
         for hint in sorted(hints):
             click.echo(hint, err=True)
+        await print_backup_contents(cluster)
 
     _run(state_dir, read)
 

@@ -9,7 +9,18 @@ import click
 
 from apimachinery import Obj
 from component_base.suggested_commands import shell_command
-from skiff.compose import accounts, anonymous_volumes, docker_names, images, manifests, ports, storage, target, urls
+from skiff.compose import (
+    accounts,
+    anonymous_volumes,
+    backup_advice,
+    docker_names,
+    images,
+    manifests,
+    ports,
+    storage,
+    target,
+    urls,
+)
 from skiff.compose.containers import readiness_probe
 from skiff.compose.deploy import COMPLETED, HEALTHY, STARTED, WRITABLE_LAYER, Deployer
 from skiff.compose.documents import WORKLOADS, Document
@@ -96,6 +107,8 @@ async def up(objects: ProjectObjects, cluster: target.Target, options: UpOptions
     if not options.one_off:
         running = {name for name, state in states.items() if state != COMPLETED and project.replicas(name)}
         await _print_urls(objects, cluster, [each for each in documents if each.service in running], nodes)
+        if not cluster.rootless and (advice := await backup_advice.for_bind_mounts(objects, nodes)):
+            click.echo(f"\n{advice}")
     return documents
 
 

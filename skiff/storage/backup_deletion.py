@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from apimachinery.errors import tolerate
-from contracts.backup_manifests import MANIFESTS, Manifest
+from contracts.backup_manifests import MANIFESTS, WHOLE_VOLUME, Manifest, ManifestVolume
 from contracts.incarnation import RESUME_COMMAND
 from skiff.backup.repository import Backups
 from skiff.backup.repository_writer import RepositoryWriter
@@ -39,10 +39,14 @@ def plan(backups: Backups, cluster_id: str, identifiers: Sequence[str]) -> Delet
     notes = [
         f"backup {key} is out of reach in {location}, and is only forgotten" for key, location in forgotten.items()
     ]
-    left = {v.name for manifest in backups.list() if manifest not in doomed for v in manifest.volumes if v.snapshot}
-    last = {v.name: v.claim for manifest in doomed for v in manifest.volumes if v.snapshot and v.name not in left}
-    notes += [f"warning: no other backup has volume {name} of PVC {claim}" for name, claim in sorted(last.items())]
+    left = {v.name for manifest in backups.list() if manifest not in doomed for v in manifest.volumes if _has_data(v)}
+    last = {v.name: v.title for manifest in doomed for v in manifest.volumes if _has_data(v) and v.name not in left}
+    notes += [f"warning: no other backup has volume {name} of {title}" for name, title in sorted(last.items())]
     return Deletion(doomed, forgotten, notes)
+
+
+def _has_data(volume: ManifestVolume) -> bool:
+    return bool(volume.snapshot) and WHOLE_VOLUME not in volume.excluded
 
 
 async def run(backups: Backups, deletion: Deletion, cluster: Cluster) -> list[str]:

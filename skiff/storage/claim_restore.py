@@ -10,15 +10,16 @@ from msgspec.structs import replace
 
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
+from contracts.backup_manifests import WHOLE_VOLUME
 from contracts.local_path_volumes import node_affinity_for
 from contracts.storage_operations import TransferSpec
 from contracts.volume_records import LIVE, Hold, Repair
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import DELETED
-from skiff.backup import copy_choice, inventory, namespace_restore_plan
+from skiff.backup import copy_choice, exclusions, inventory, namespace_restore_plan
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
 from skiff.backup.namespace_restore_plan import SavedObject
-from skiff.backup.restic import Restic
+from skiff.backup.repository import prune_lock
 from skiff.backup.restore_context import RestoreContext, SavedVolume
 from skiff.backup.restore_source import trash_candidate, use_flag
 from skiff.errors import CommandError
@@ -26,8 +27,7 @@ from skiff.storage import node_loss, transfer
 from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_declared_off, is_ready, run
-from skiff.storage.node_parts import without_credentials
-from skiff.storage.relay.session import relay
+from skiff.storage.node_parts import serve_part
 
 #: How many migrations of a deleted volume are followed.
 MAX_MOVES = 20
@@ -49,6 +49,7 @@ class _Target:
     #: The copy that it is to get instead of `present`, or why it has none.
     chosen: Candidate | None = None
     error: str = ""
+    is_restored: bool = False
 
     @property
     def claim(self) -> str:
@@ -72,6 +73,17 @@ def restore_volumes(context: RestoreContext) -> None:
     run(context.layout, context.report, lambda cluster: _ClaimRestore(cluster, context).restore_all(targets))
 
 
+async def restore_exactly(context: RestoreContext, cluster: Cluster) -> None:
+    """Gives all of `context.cluster_volumes` the data of --snapshot, or raises CommandError."""
+    restore = _ClaimRestore(cluster, context)
+    targets = await restore.locate_all()
+    await asyncio.to_thread(_plan, context, targets)
+    with prune_lock(context.layout, context.report, is_reader=True):
+        await restore.restore_all(targets)
+    if any(not target.is_restored for target in targets):
+        raise CommandError("\n  ".join(context.problems))
+
+
 def _may_have_other_copy(target: _Target) -> bool:
     record = target.volume.record
     return target.exists and (record.replica is not None or record.copy_hold not in (Hold.NONE, Hold.EMPTY))
@@ -83,8 +95,13 @@ def _plan(context: RestoreContext, targets: Sequence[_Target]) -> None:
     for target in targets:
         try:
             if choice := _choose(context, target):
-                context.report(f"PVC {target.volume.claim}: {choice}")
-                target.chosen = None if choice.chosen == target.present else choice.chosen
+                excluded = choice.chosen.excluded
+                note = exclusions.describe_restore(excluded, target.present is not None)
+                if WHOLE_VOLUME in excluded and context.options.claim and (target.present or target.is_renamed):
+                    raise CommandError(f"PVC {target.claim} is excluded from {choice}; pass an older --snapshot")
+                context.report(f"PVC {target.volume.claim}: {choice}{note}")
+                is_kept = choice.chosen == target.present or (target.present and WHOLE_VOLUME in excluded)
+                target.chosen = None if is_kept else choice.chosen
         except NoCopyError as error:
             target.error = str(error)
         except DoubtfulChoiceError as error:
@@ -272,6 +289,9 @@ class _ClaimRestore:
                 spec = TransferSpec("Restore", sources, destination, disableEviction=True)
                 problems += await transfer.start(self._cluster, spec, self._context.backups)
                 moved[node] = (await self._cluster.volume_of(sources[0].name)).node
+                for target in members:
+                    record = (await self._cluster.volume_of(target.volume.name)).record
+                    target.is_restored = record.generation > target.volume.record.generation
             except CommandError as error:
                 problems.append(f"{describe_claims(target.volume for target in members)} is not restored: {error}")
         for namespace in {target.volume.claim.namespace for target in targets if target.chosen}:
@@ -302,10 +322,8 @@ class _ClaimRestore:
         try:
             if not manifest.node(name).worker:  # its part has the cluster's keys
                 raise CommandError("run `skiff restore --volumes-only --keep-volumes` on that control-plane node")
-            access = backups.access(manifest, name)
-            connection = self._cluster.agent(name, (await self._cluster.nodes()).get(name))
-            async with connection as agent, relay(agent, Restic(access, None, self._cluster.report), ""):
-                await agent.call(NodeBackups.restore_images, without_credentials(access), manifest.node(name).snapshot)
+            async with serve_part(self._cluster, backups, manifest, name, name) as (agent, access):
+                await agent.call(NodeBackups.restore_images, access, manifest.node(name).snapshot)
         except (CommandError, OSError) as error:
             self._context.problems.append(f"the local images of node {name} are not restored: {error}")
 

@@ -26,10 +26,9 @@ from contracts.storage_operations import (
     describe_problems,
 )
 from contracts.volume_records import REPLICA, Copy, DiskReport, parse_reports
-from contracts.volumes import VOLUMES
-from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup import manifests, repository_check
-from skiff.backup.catalog import Consistency
+from contracts.volumes import CLAIMS, VOLUMES
+from skiff.backup import coverage, host_paths, manifests, repository_check
+from skiff.backup.catalog import Consistency, NodeBackup
 from skiff.backup.node_backup import PartRequest
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
@@ -48,6 +47,23 @@ BUSY_SECONDS = 300.0
 POLL_SECONDS = 2.0
 #: Each waits for restic. Those of late nodes must not use up the pool.
 MAX_THREADS = 256
+
+
+@dataclasses.dataclass(frozen=True)
+class Selection:
+    """The part of one namespace that a backup is limited to."""
+
+    namespace: str
+    #: What is excluded from each volume, by its name.
+    volumes: Mapping[str, tuple[str, ...]]
+    directories: Sequence[host_paths.Directory]
+
+
+async def save_selection(cluster: Cluster, access: RepositoryAccess, selection: Selection) -> tuple[str, list[str]]:
+    """Backs up the datastore and some volumes, apart from all schedules. Returns the backup's ID and its problems."""
+    operation = await ClaimedOperation.create(cluster, ClusterBackup, BackupSpec(schedule=""), "rollback")
+    problems = await coordinate(operation, access, selection=selection)
+    return operation.status.backup, problems
 
 
 async def start(
@@ -71,6 +87,7 @@ async def coordinate(
     operation: ClaimedOperation[ClusterBackup],
     access: RepositoryAccess | None = None,
     options: verification.Options = verification.DEFAULT_OPTIONS,
+    selection: Selection | None = None,
 ) -> list[str]:
     """Runs a backup or verification to its end, and returns its problems. Raises CommandError if it has no result.
 
@@ -78,7 +95,7 @@ async def coordinate(
     """
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(MAX_THREADS))
     try:
-        await operation.supervise(_run(operation, access, options))
+        await operation.supervise(_run(operation, access, options, selection))
     except FAILURES as error:
         if not isinstance(error, LostOperationError):
             phase = Phase.INCOMPLETE if operation.status.backup else Phase.FAILED
@@ -93,7 +110,10 @@ async def coordinate(
 
 
 async def _run(
-    operation: ClaimedOperation[ClusterBackup], access: RepositoryAccess | None, options: verification.Options
+    operation: ClaimedOperation[ClusterBackup],
+    access: RepositoryAccess | None,
+    options: verification.Options,
+    selection: Selection | None,
 ) -> None:
     cluster, spec, planned = operation.cluster, operation.object.spec, None
     await operation.write(lateNodes=())  # those of an earlier coordinator have stopped
@@ -104,7 +124,10 @@ async def _run(
             raise CommandError(f"scheduled backups are suspended until {RESUME_COMMAND}")
         planned = await schedule.require(cluster, spec.schedule)
         access = schedule.access_for(cluster, planned)
-    await (verification.run(operation, access, options) if spec.verify else _Backup(operation, planned, access).run())
+    if spec.verify:
+        await verification.run(operation, access, options)
+    else:
+        await _Backup(operation, planned, access, selection).run()
 
 
 class _Backup:
@@ -113,7 +136,9 @@ class _Backup:
         operation: ClaimedOperation[ClusterBackup],
         planned: ClusterBackupSchedule | None,
         access: RepositoryAccess,
+        selection: Selection | None = None,
     ) -> None:
+        self._selection = selection
         self._operation = operation
         self._cluster = cluster = operation.cluster
         self._schedule = planned
@@ -138,12 +163,34 @@ class _Backup:
 
     async def run(self) -> None:
         hold = partial(repository_lease.hold, self._cluster, self._writer)
+        self._request = await self._select_contents()
+        self._part_writer = dataclasses.replace(self._part_writer, request=self._request)
         try:
             await hold(self._retry_nodes if self._operation.object.spec.nodes else self._back_up)
             while await self._wait_for_late_nodes():
                 await hold(self._back_up)
         finally:
             await _cancel(self._tasks.values())
+
+    async def _select_contents(self) -> PartRequest:
+        if selection := self._selection:
+            only, directories = frozenset(selection.volumes), tuple(selection.directories)
+            return replace(self._request, excluded=selection.volumes, directories=directories, only_volumes=only)
+        schedules = await schedule.read_all(self._cluster)
+        # A repository that no schedule has gets the directories of all.
+        own = schedules.get(self._operation.object.spec.schedule)
+        specs = [found.spec for found in ([own] if own else schedules.values())]
+        included = {directory.name: directory for spec in specs for directory in host_paths.included(spec.hostPaths)}
+        excluded = coverage.excluded_by_volume(await self._cluster.items(CLAIMS), await self._cluster.items(VOLUMES))
+        return replace(self._request, excluded=excluded, directories=tuple(included.values()))
+
+    async def _remarks(self) -> list[coverage.Remark]:
+        if self._selection:
+            return []
+        cluster = self._cluster
+        pods, claims, volumes = await cluster.pods(), await cluster.items(CLAIMS), await cluster.items(VOLUMES)
+        specs = [found.spec for found in (await schedule.read_all(cluster)).values() if not found.spec.suspend]
+        return [*coverage.unsaved(pods, claims, volumes, specs), *coverage.ignored_annotations(pods, claims)]
 
     async def _retry_nodes(self) -> None:
         """Starts the nodes that a backup has missed. They are late from the start."""
@@ -209,7 +256,8 @@ class _Backup:
         await self._open()
         in_main = await asyncio.to_thread(self._writer.prepare, "", self._part_writer.interval)
         nodes, late = await self._cluster.nodes(), set(self._tasks)
-        names = sorted({*nodes, self._cluster.node_name} - {*late, *self._finished()})
+        wanted = {volume.node for volume in await self._list_volumes()} if self._selection else set(nodes)
+        names = sorted({*wanted, self._cluster.node_name} - {*late, *self._finished()})
         kept = [volume for volume in self._volumes if volume.node not in names]
         self._volumes = [replace(volume, lateSince=volume.lateSince or self._started) for volume in kept]
         self._started = started
@@ -250,7 +298,9 @@ class _Backup:
     async def _list_volumes(self) -> list[ManifestVolume]:
         nodes = await self._cluster.nodes()
         reports = {name: parse_reports(node["metadata"].get("annotations")) for name, node in nodes.items()}
-        return [describe_volume(volume, reports) for volume in await self._cluster.volumes()]
+        only = self._request.only_volumes
+        volumes = [describe_volume(v, reports) for v in await self._cluster.volumes() if only is None or v.name in only]
+        return [*volumes, *(directory.describe() for directory in self._request.directories)]
 
     async def _commit(self, started: float) -> None:
         cluster, operation, writer = self._cluster, self._operation, self._writer
@@ -269,6 +319,7 @@ class _Backup:
             repository=self._location,
             schedule=planned.metadata.name if planned else "",
             run=self._request.run,
+            namespace=self._selection.namespace if self._selection else "",
             nodes=tuple(sorted(map(_describe_part, parts), key=lambda node: node.name)),
         )
         reports = {part.node: part.backup for part in parts if part.backup}
@@ -282,7 +333,7 @@ class _Backup:
             lateNodes=tuple(self._tasks),
             nodes=tuple(part.status for part in parts),
             volumes=tuple(_volume_status(manifest, volume) for volume in manifest.volumes if volume.claimUid),
-            problems=tuple(dict.fromkeys(writer.problems)),
+            problems=tuple(dict.fromkeys([*writer.problems, *_unexplained_directories(manifest, reports)])),
             scheduleGeneration=planned.metadata.generation if planned else 0,
             warnings=tuple(dict.fromkeys(writer.warnings)),
         )
@@ -290,7 +341,7 @@ class _Backup:
         for warning in (
             *operation.status.warnings,
             *writer.known_losses,
-            *_foreign_volumes(await cluster.items(VOLUMES)),
+            *await self._remarks(),
         ):
             operation.report(f"warning: {warning}")
         operation.report(f"backup {manifest.id} is in {self._location}")
@@ -335,13 +386,17 @@ def _volume_status(manifest: Manifest, volume: ManifestVolume) -> VolumeStatus:
     status = partial(VolumeStatus, volume.name, volume.claim, volume.node, generation=volume.generation)
     if not volume.snapshot:
         return status(problem=f"on node {volume.node} is not backed up")
-    mark = manifests.saved_data(volume).flaw or volume.consistency
+    saved = manifests.saved_data(volume)
+    mark = str(saved) if saved.is_excluded else saved.flaw or volume.consistency
     return status(copy=manifest.id, time=timestamps.format(manifest.time_of(volume.name)), mark=mark)
 
 
-def _foreign_volumes(volumes: Sequence[Obj]) -> list[str]:
+def _unexplained_directories(manifest: Manifest, reports: Mapping[str, NodeBackup]) -> list[str]:
+    """Names the missing host directories for which no node's problem accounts, as those of a removed node."""
+    failed = {node.name for node in manifest.nodes if node.missing}
     return [
-        f"PVC {ClaimRecord.from_pv(volume)} is not backed up: it is not a `standard` or `sized` volume"
-        for volume in volumes
-        if volume["status"].get("phase") == "Bound" and not is_local_path_volume(volume)
+        f"{volume.label} is not backed up, since {volume.missing}; see `skiff backup schedule show`"
+        for volume in manifest.volumes
+        if volume.hostPath and not volume.snapshot and volume.node not in failed
+        if volume.node not in reports or volume.name not in reports[volume.node].volumes
     ]

@@ -45,5 +45,5 @@ def _apply_configured(name: str, change: ScheduleChange, layout: Layout, report:
     planned = update.plan(change, {})
     if schedule_changes.difference(update.current, planned):
         # A schedule that was only suspended through the API stays so.
-        update.commit(planned, confirm=None, is_named=not update.has_password(planned))
+        update.commit(update.resolve_host_paths(planned), confirm=None, is_named=not update.has_password(planned))
         report(f"all nodes are backed up to {planned.access} {schedule_changes.describe_timing(planned.spec)}")

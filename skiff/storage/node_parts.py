@@ -1,11 +1,14 @@
 """Has one node write its part of a backup, and checks that it has arrived."""
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
 from apimachinery import Obj
+from contracts.backup_manifests import Manifest
 from contracts.storage_operations import (
     SCHEDULE_NAME,
     SHARED_WITH_ANNOTATION,
@@ -16,8 +19,9 @@ from skiff.backup import credentials
 from skiff.backup.catalog import RUN_TAG, NodeBackup
 from skiff.backup.legacy_schedule import LegacySchedule
 from skiff.backup.node_backup import PartRequest
+from skiff.backup.repository import Backups
 from skiff.backup.repository_writer import RepositoryWriter
-from skiff.backup.restic import RepositoryAccess
+from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.retention import KEEP_ALL
 from skiff.errors import CommandError
 from skiff.node.workflow import Reporter
@@ -58,6 +62,20 @@ def without_credentials(access: RepositoryAccess) -> RepositoryAccess:
     return RepositoryAccess(str(access), access.password)
 
 
+@asynccontextmanager
+async def serve_part(
+    cluster: Cluster, backups: Backups, manifest: Manifest, source: str, node: str
+) -> AsyncIterator[tuple[Agent, RepositoryAccess]]:
+    """Lets a node's agent read the part of node `source` through the relay. A worker may only read its own."""
+    access = await asyncio.to_thread(backups.access, manifest, source)
+    async with cluster.agent(node, (await cluster.nodes()).get(node)) as agent:
+        is_own = manifest.node(source).repository == node
+        if not (is_own or (await schedule.identify(cluster, agent)).proof):
+            raise CommandError(f"worker {node} must not read the backups of node {source}; choose a control-plane node")
+        async with relay(agent, Restic(access, None, cluster.report), ""):
+            yield agent, without_credentials(access)
+
+
 @dataclass(frozen=True)
 class PartWriter:
     """Writes the parts of one ClusterBackup. Without a `schedule`, a command has named the repository."""
@@ -71,6 +89,11 @@ class PartWriter:
     @property
     def interval(self) -> float:
         return self.schedule.spec.period(self.cluster.clock.now()) if self.schedule else 0.0
+
+    def request_for(self, node: str) -> PartRequest:
+        """Returns the request without the other nodes' directories."""
+        own = tuple(directory for directory in self.request.directories if directory.location.node == node)
+        return replace(self.request, directories=own)
 
     async def write(self, part: Part, node: Obj | None, in_main: set[str]) -> None:
         """Fills in `part`. `in_main` has the snapshots that the main repository had before."""
@@ -99,6 +122,13 @@ class PartWriter:
         )
         part.problems += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.problems]
         part.warnings += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.warnings]
+        request = self.request_for(part.node)
+        if any(
+            saved.excluded not in ((), request.excluded_from(name)) for name, saved in outcome.backup.stored.items()
+        ):
+            raise CommandError("it has left out directories that are not excluded")
+        if is_legacy and (request.directories or not request.excluded.keys().isdisjoint(outcome.backup.stored)):
+            part.warnings.append(f"node {part.node} ignores exclusions and host directories until it is upgraded")
         part.backup = await asyncio.to_thread(self.writer.accept, worker, outcome.backup, earlier)
         if self.schedule and not is_legacy:
             retire = NodeBackups.retire_legacy_schedule
@@ -117,7 +147,7 @@ class PartWriter:
 
     async def _upload(self, agent: Agent, worker: str) -> Outcome:
         restic = self.writer.repository.restic(worker)
-        request = replace(self.request, reads_all=worker in self.writer.repaired)
+        request = replace(self.request_for(agent.node), reads_all=worker in self.writer.repaired)
         # Another control-plane node has the credentials, but it need not have the disk.
         if worker or (agent.node != self.cluster.node_name and restic.access.directory()):
             async with relay(agent, restic, f"{RUN_TAG}={request.run}"):

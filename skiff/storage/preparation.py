@@ -12,8 +12,9 @@ from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
 from contracts.volume_records import LIVE, REPLICA, RESTORED, Copy, DiskReport, Hold, Replica
-from skiff.backup import manifests, repository_check
-from skiff.backup.catalog import Consistency
+from kubelet.volumes.local_path_store import DELETED
+from skiff.backup import exclusions, manifests, repository_check
+from skiff.backup.catalog import Consistency, VolumeBackup
 from skiff.backup.repository import Backups
 from skiff.backup.volume_data import new_repair_id
 from skiff.errors import CommandError
@@ -75,6 +76,8 @@ class Preparation:
         self._requests = {request.name: request for request in self._spec.volumes}
         #: What the destination had at the start.
         self._inventories: dict[str, Inventory] = {}
+        #: By volume: its restored copy, and the excluded directories that this is to get from the present one.
+        self._kept: dict[str, tuple[Copy, list[str]]] = {}
 
     async def run(self) -> list[VolumeStatus]:
         """Returns each volume's new copy."""
@@ -245,6 +248,8 @@ class Preparation:
             self._check_not_on_hold(await self._locks.set(stopped=True))
         for name in self._requests if node != self._source else ():  # it may have been the current node once
             await destination.call(NodeVolumes.wait_until_unused, name)
+        for name, (restored, excluded) in self._kept.items():
+            await destination.call(NodeVolumes.keep_excluded, name, restored, excluded)
         return results
 
     async def _check_source(self) -> bool:
@@ -318,6 +323,7 @@ class Preparation:
             raise CommandError(f"backup {backup.short_id} has no volume {saved_name}")
         saved, access = manifests.saved_data(entry), await asyncio.to_thread(backups.access, backup, entry.node)
         self._report(f"restoring PVC {volume.claim} ({saved}) from backup {backup.short_id}")
+        keeps_excluded = bool(saved.excluded) and await self._has_excluded_data(volume, saved, destination.node)
         await destination.call(Receiver.check_space, saved.allocated_bytes)
         local = await self._agents.get(self._cluster.node_name)
         lacking = await local.call(Receiver.extract, name, access, saved_name, saved)
@@ -334,8 +340,25 @@ class Preparation:
         copy = Copy(RESTORED, volume.record.generation, int(backup.time_of(saved_name) * 1000))
         await destination.call(Receiver.seal, {name: copy})
         problem = f"is restored, but {lacking}" if lacking else saved.flaw and f"is marked {saved.flaw} in the backup"
+        if saved.is_excluded:
+            problem = "is empty, since it was excluded from the backup"
+        if keeps_excluded:
+            self._kept[name] = copy, list(saved.excluded)
         result = self._result(volume, destination.node, str(copy))
         return replace(result, mark=str(saved), problem=problem, repairId=new_repair_id(saved.consistency))
+
+    async def _has_excluded_data(self, volume: Volume, saved: VolumeBackup, destination: str) -> bool:
+        """Returns whether the volume's node has what a backup has excluded. Fails if the restore would lose that."""
+        if not is_ready(self._placement.nodes.get(self._source)):
+            return False
+        found = await (await self._agents.get(self._source)).call(NodeVolumes.inspect, volume.name)
+        if not (found.report.isLive or any(f".{DELETED}." in name for name in found.trashed)):
+            return False
+        if saved.is_excluded or destination != self._source:
+            advice = "choose an older backup" if saved.is_excluded else "restore it in place, and then migrate it"
+            excluded = exclusions.describe(saved.excluded)
+            raise CommandError(f"PVC {volume.claim} would lose {excluded}, which the backup excludes; {advice}")
+        return True
 
     def _latest_generation(self, volume: Volume, node: str) -> int:
         """Returns the highest generation that is known, also from before a restore of the datastore."""

@@ -147,11 +147,13 @@ async def publish(cluster: Cluster, writer: RepositoryWriter) -> None:
 
 
 def _record_backups(backups: Sequence[Manifest], volume: Volume) -> Obj | None:
-    entries = ((manifest, manifest.volume(volume.name)) for manifest in backups)
+    entries = ((manifest, manifest.volume(volume.name)) for manifest in backups if not manifest.namespace)
     saved = [(manifest, manifests.saved_data(entry)) for manifest, entry in entries if entry and entry.snapshot]
     before = volume.record.backup
     last = before if before and not before.sequence else None  # it has no manifest
     for manifest, data in saved:
+        if data.is_excluded:
+            continue
         time = int(manifest.time_of(volume.name))
         good_time = (last.goodTime if last else 0.0) if data.flaw else time
         verified_time = before.verifiedTime if before else 0.0

@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -12,18 +12,29 @@ from msgspec.structs import replace
 from component_base.clock import SystemClock
 from contracts.backup_manifests import Manifest
 from contracts.incarnation import RESUME_COMMAND
-from contracts.storage_operations import SHARED_WITH_ANNOTATION, WITHDRAW_ANNOTATION
-from skiff.backup import credentials, repository_check, retention, schedule_changes, storage_variables, worker_passwords
+from contracts.storage_operations import SHARED_WITH_ANNOTATION, WITHDRAW_ANNOTATION, HostPath
+from skiff.backup import (
+    coverage,
+    credentials,
+    host_paths,
+    repository_check,
+    retention,
+    schedule_changes,
+    storage_variables,
+    worker_passwords,
+)
 from skiff.backup.credentials import StoredSchedule
 from skiff.backup.records import Catalog
 from skiff.backup.repository import cluster_id_of
 from skiff.backup.restic import RepositoryAccess, Restic, read_password, with_absolute_paths
 from skiff.backup.retention import AppliedRetention, RetentionPolicy
 from skiff.errors import CommandError
+from skiff.node.config import settings
 from skiff.node.config.backup_schedule import ScheduleChange
 from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
 from skiff.storage import repository_lease, schedule
+from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.cluster import Cluster, run
 
 
@@ -62,7 +73,35 @@ class ScheduleUpdate:
         worker_passwords.check_owner(access.password, "control-plane", "")
         schedule.check_location(self._layout, access.location)
         spec = change.apply(replace(current.spec, repository=str(access)), host_time_zone(), SystemClock().now())
-        return StoredSchedule(access, spec)
+        entries = schedule_changes.changed_host_paths(spec.hostPaths, change, settings.require(self._layout).node_name)
+        return StoredSchedule(access, replace(spec, hostPaths=entries))
+
+    def resolve_host_paths(self, planned: StoredSchedule, again: Collection[str] = ()) -> StoredSchedule:
+        """Has the nodes check the new directories, and those that are named `again` since they may have moved."""
+        known = self.current.spec.hostPaths if self.current else ()
+        entries = {str(entry): entry for entry in planned.spec.hostPaths}
+
+        async def resolve(cluster: Cluster) -> None:
+            nodes = await cluster.nodes()
+            for entry in set(entries.values()).difference(known):
+                if entry.node not in {*nodes, cluster.node_name}:
+                    raise CommandError(f"{entry}: the cluster has no such node; see `kubectl get nodes`")
+            for directory in host_paths.included(planned.spec.hostPaths):
+                entry = directory.location
+                if entry not in known or str(entry) in again:
+                    request = replace(directory, location=HostPath(node=entry.node, path=entry.path))
+                    async with cluster.agent(entry.node, nodes.get(entry.node)) as agent:
+                        found = await agent.call(NodeBackups.resolve_host_path, request)
+                    entry = entries[str(entry)] = replace(entry, realPath=found.realPath, mounts=found.mounts)
+                    if found.realPath:
+                        self._report(f"{entry} leads to {found.realPath!r}")
+                repository = coverage.Mount("", True, str(planned.access.directory() or ""))
+                if entry.node == cluster.node_name and replace(directory, location=entry).is_reached_by(repository):
+                    raise CommandError(f"{entry} overlaps the repository; pass --exclude-path for that")
+
+        if entries:
+            run(self._layout, self._report, resolve)
+        return replace(planned, spec=replace(planned.spec, hostPaths=tuple(entries.values())))
 
     def has_password(self, planned: StoredSchedule) -> bool:
         """Returns whether the schedule already had this repository, and this node its password."""

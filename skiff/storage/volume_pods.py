@@ -1,6 +1,6 @@
 """Stops the pods of volumes that are being switched, and waits for their replacements."""
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from apimachinery import Obj
@@ -61,8 +61,15 @@ async def _check_budgets(cluster: Cluster, pods: Sequence[Obj]) -> None:
 
 async def stop(cluster: Cluster, volumes: Sequence[Volume], evict: bool, report: Reporter) -> None:
     """Stops the volumes' pods gracefully, and waits until they are gone. Raises CommandError."""
+    await stop_all(cluster, partial(_list_bound, cluster, volumes), evict, report)
+
+
+async def stop_all(
+    cluster: Cluster, list_pods: Callable[[], Awaitable[list[Obj]]], evict: bool, report: Reporter
+) -> None:
+    """Like `stop`, until `list_pods` returns none."""
     started = cluster.clock.monotonic()
-    while pods := await _list_bound(cluster, volumes):
+    while pods := await list_pods():
         for pod in pods:
             if not pod["metadata"].get("deletionTimestamp"):
                 report(f"stopping pod {pod_key(pod)}")

@@ -40,6 +40,8 @@ class AddressRequest:
     requested_by: str = "spec.loadBalancerIP"  # the field or annotation with `requested_ips`
     #: Services with the same non-empty value may share a pool address if their ports differ.
     sharing_group: tuple[str, ...] = ()
+    #: Unlike `requested_ips`, these are skipped unless they are free.
+    preferred_ips: tuple[str, ...] = ()
 
     def can_share_with(self, other: "AddressRequest") -> bool:
         is_same_group = bool(self.sharing_group) and self.sharing_group == other.sharing_group
@@ -205,7 +207,8 @@ def assign_pool_ips(
     group_announcers: dict[tuple[str, ...], str] = {}
     assignments: dict[str, AddressAssignment] = {}
     # All Services share one iterator over the pool: an address that was skipped once is still in use.
-    remaining = {family: _in_allocation_order(pool, family, external_ips.keys()) for family in pool.sizes}
+    last = {*external_ips, *(pool.find(address) for request in requests for address in request.preferred_ips)}
+    remaining = {family: _in_allocation_order(pool, family, last) for family in pool.sizes}
     listed: dict[str, list[str]] = {}
     for address, keys in external_ips.items():
         for key in keys if address else ():
@@ -218,9 +221,8 @@ def assign_pool_ips(
         families = [family for family in request.families if family in pool.sizes]
         shared = group_addresses.setdefault(request.sharing_group, set()) if request.sharing_group else set()
         own = listed.get(request.key, ())
-        candidates = {
-            family: chain(_in_family(shared, family), _in_family(own, family), remaining[family]) for family in families
-        }
+        first = shared, set(map(pool.find, request.preferred_ips)) - {"", *requested}, own
+        candidates = {f: chain(*(_in_family(addresses, f) for addresses in first), remaining[f]) for f in families}
         chosen = [_choose_pool_ip(request, family, pool, owner_of, candidates[family]) for family in families]
         if _keeps_address_on_error(request, pool, requested):
             chosen = [

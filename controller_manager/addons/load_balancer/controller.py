@@ -11,7 +11,13 @@ import msgspec
 from component_base.error_isolation import ErrorIsolator
 from contracts import host_ports, routes
 from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
-from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, READY_CONDITION, LoadBalancerIPPool
+from contracts.load_balancers import (
+    ANNOUNCING_NODE_ANNOTATION,
+    CLASS,
+    PREFERRED_IPS_ANNOTATION,
+    READY_CONDITION,
+    LoadBalancerIPPool,
+)
 from contracts.pod_network import SETTINGS, control_plane_records, is_unicast
 from controller_manager.addons.load_balancer import assignment
 from controller_manager.addons.load_balancer.assignment import (
@@ -165,6 +171,7 @@ class LoadBalancerController(Controller):
             nodes,
             source,
             _sharing_group(service),
+            tuple(filter(None, service.metadata.annotations.get(PREFERRED_IPS_ANNOTATION, "")[:100].split(",")[:2])),
         )
 
     def _reserved_addresses(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:

@@ -23,6 +23,7 @@ from skiff.errors import CommandError
 DEFAULT_SECONDS, DEFAULT_KEEP = 12 * 3600.0, 7
 #: Seconds after the supervisor's start during which backups would compete with starting pods.
 DEFAULT_DELAY = 600.0
+_HostPath = Annotated[str, msgspec.Meta(pattern=r"^([-a-z0-9.]+:)?/")]
 _Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
@@ -95,6 +96,10 @@ class ScheduleChange(msgspec.Struct, frozen=True, rename="kebab", forbid_unknown
     expire: bool | None = None
     #: A duration, or "never".
     verify_every: str | None = None
+    #: Each is [NODE:]DIRECTORY. In config.yaml, they are separated by commas. `apply` leaves them to its caller.
+    include_path: tuple[_HostPath, ...] = ()
+    exclude_path: tuple[_HostPath, ...] = ()
+    remove_path: tuple[_HostPath, ...] = ()
 
     @property
     def retention(self) -> dict[str, int]:
@@ -140,11 +145,12 @@ class ScheduleChange(msgspec.Struct, frozen=True, rename="kebab", forbid_unknown
     @classmethod
     def parse_all(cls, values: Mapping[str, str]) -> dict[str, "ScheduleChange"]:
         """Decodes the keys of `skiff up --backup`, which are KEY or SCHEDULE.KEY. Raises CommandError."""
-        by_name: dict[str, dict[str, str]] = {}
+        by_name: dict[str, dict[str, str | list[str]]] = {}
         for key, value in values.items():
             name, _, setting = key.rpartition(".")
             if key != "share-storage-credentials":  # a node must still start with the file of an earlier version
-                by_name.setdefault(name or SCHEDULE_NAME, {})[setting] = value
+                paths = [path.strip() for path in value.split(",") if path.strip()]
+                by_name.setdefault(name or SCHEDULE_NAME, {})[setting] = paths if setting.endswith("-path") else value
         try:
             changes = {name: msgspec.convert(keys, cls, strict=False) for name, keys in by_name.items()}
             for name, change in changes.items():

@@ -1,5 +1,6 @@
 """Finds the volumes that the cluster's backups leave out, and those whose backups nobody has tried to restore."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from apimachinery import Obj, timestamps
@@ -7,9 +8,33 @@ from contracts.storage_operations import ClusterBackupSchedule
 from contracts.volume_records import VolumeRecord
 from diagnostics.why.text import join
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from skiff.backup import coverage
 from skiff.node.host.preflight import Finding
 
 VERIFY_DAYS = 90
+LEFT_OUT = "volumes without a backup"
+#: `skiff volumes status` names all.
+MAX_PER_NAMESPACE = 10
+
+
+def evaluate_left_out(
+    pods: Sequence[Obj], claims: Sequence[Obj], volumes: Sequence[Obj], schedules: Sequence[ClusterBackupSchedule]
+) -> Iterator[Finding]:
+    """Yields a warning for each place where pods write that is neither backed up nor excluded."""
+    active = [schedule.spec for schedule in schedules if not schedule.spec.suspend]
+    unsaved = coverage.unsaved(pods, claims, volumes, active)
+    if not active:
+        if unsaved:
+            detail = join(remark.text for remark in unsaved)
+            yield Finding(LEFT_OUT, False, detail, "see docs/backup-contents.md", fatal=False, is_note=True)
+        return
+    for subject, remarks in ((LEFT_OUT, unsaved), ("backup annotations", coverage.ignored_annotations(pods, claims))):
+        counts = Counter[str]()
+        for remark in remarks:
+            counts[remark.namespace] += 1
+            if counts[remark.namespace] <= MAX_PER_NAMESPACE:
+                title = f"{subject} in {remark.namespace}"
+                yield Finding(title, False, remark.text, remark.hint, fatal=False, is_note=subject != LEFT_OUT)
 
 
 def evaluate(volumes: Sequence[Obj], schedules: Sequence[ClusterBackupSchedule], now: float) -> Iterator[Finding]:
@@ -18,10 +43,6 @@ def evaluate(volumes: Sequence[Obj], schedules: Sequence[ClusterBackupSchedule],
     if not schedules and any(map(is_local_path_volume, volumes)):
         hint = "schedule them: `skiff backup schedule set --repository DIRECTORY --password-file FILE`"
         yield Finding("volume backups", False, "not scheduled", hint, fatal=False, is_note=True)
-    if foreign := [ClaimRecord.from_pv(volume) for volume in volumes if not is_local_path_volume(volume)]:
-        detail = f"skiff backs up only the volumes of its own provisioner, and not PVC {join(foreign)}"
-        hint = "back them up by other means, and silence this"
-        yield Finding("volumes without a backup", False, detail, hint, fatal=False, is_note=not active)
     if not active:
         return
     overdue = []

@@ -98,7 +98,7 @@ def _check_verification(name: str, runs: Sequence[ClusterBackup], now: float) ->
     for run in [run for run in finished if run.is_automatic or run.status.phase != Phase.FAILED][-1:]:
         if run.status.phase == Phase.SUCCEEDED:
             age = ages.human_duration(max(0, now - run.created))
-            yield Finding(VERIFICATION, True, f"a backup was restored to scratch space {age} ago")
+            yield Finding(VERIFICATION, True, f"a backup was read back completely {age} ago")
             continue
         command = shell_command("skiff backup verify", *_flags("--schedule", name))
         for problem in run.status.problems or [run.status.message]:

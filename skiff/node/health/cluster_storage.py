@@ -14,7 +14,7 @@ from contracts.backup_manifests import LOST_LABEL, MANIFESTS, BackupManifest
 from contracts.incarnation import SUSPENDED_KEY
 from contracts.storage_operations import ClusterBackup, ClusterBackupSchedule
 from contracts.volume_records import VolumeRecord
-from contracts.volumes import VOLUMES
+from contracts.volumes import CLAIMS, VOLUMES
 from kinds.parts import ages
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
@@ -46,12 +46,13 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
     """Workers may not read these objects."""
     if node.role == "worker":
         return
-    paths = "/api/v1/nodes", VOLUMES, "/api/v1/pods?fieldSelector=spec.nodeName%3D", api.SCHEDULES, api.BACKUPS
+    paths = "/api/v1/nodes", VOLUMES, "/api/v1/pods", api.SCHEDULES, api.BACKUPS
     try:
         config = KubeConfig.load(layout.super_admin_kubeconfig)
         async with asyncio.timeout(3 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
             nodes, volumes, pods, planned, backups = [(await client.find(p) or {}).get("items", []) for p in paths]
             lost = (await client.find(f"{MANIFESTS}?labelSelector={LOST_LABEL}") or {}) if planned else {}
+            claims = (await client.get(CLAIMS))["items"] if volumes else []
             is_suspended = SUSPENDED_KEY in ((await client.find(CONFIG_MAP) or {}).get("data") or {})
     except failures(KubeConfigError) as error:
         yield not_checked(SUBJECT, describe_error(error))
@@ -59,12 +60,14 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
     by_name = {body["metadata"]["name"]: body for body in nodes}
     bound = [body for body in volumes if body["status"].get("phase") == "Bound"]
     volumes = list(filter(is_local_path_volume, bound))
-    findings = list(evaluate_volumes(volumes, by_name, pods, clock.now()))
+    unscheduled = [pod for pod in pods if not pod["spec"].get("nodeName")]
+    findings = list(evaluate_volumes(volumes, by_name, unscheduled, clock.now()))
     if not is_suspended:
         findings += evaluate_replicas(volumes, by_name, clock.now())
         schedules = msgspec.convert(planned, list[ClusterBackupSchedule])
         runs = api.oldest_first(msgspec.convert(backups, list[ClusterBackup]))
         findings += backup_coverage.evaluate(bound, schedules, clock.now())
+        findings += backup_coverage.evaluate_left_out(pods, claims, bound, schedules)
         findings += cluster_backups.evaluate_lost(msgspec.convert(lost.get("items", []), list[BackupManifest]))
         for schedule in schedules:
             findings += cluster_backups.evaluate(schedule, runs, by_name, clock.now())

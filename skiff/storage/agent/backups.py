@@ -14,8 +14,17 @@ from msgspec.structs import replace
 from component_base.clock import SystemClock
 from component_base.durability import rename
 from component_base.rpc import RpcError
-from contracts.storage_operations import ScheduleSpec
-from skiff.backup import credentials, file_move_journal, images, legacy_schedule, storage_variables, worker_passwords
+from contracts.storage_operations import HostPath, ScheduleSpec
+from skiff.backup import (
+    credentials,
+    file_move_journal,
+    host_path_restore,
+    host_paths,
+    images,
+    legacy_schedule,
+    storage_variables,
+    worker_passwords,
+)
 from skiff.backup.catalog import IMAGES, NodeBackup
 from skiff.backup.credentials import StoredSchedule
 from skiff.backup.legacy_schedule import LegacySchedule
@@ -91,6 +100,23 @@ class NodeBackups:
                     asyncio.run(images.import_restored(layout, report))
                 except RpcError as error:
                     raise CommandError(f"{error.message}; `skiff up` there tries again") from error
+
+    @rpc("NodeBackups.resolve_host_path", timeout=SHORT_CALL_SECONDS)
+    def resolve_host_path(self, directory: host_paths.Directory) -> HostPath:
+        """See `host_paths.resolve`."""
+        return host_paths.resolve(self._session.layout, directory)
+
+    @rpc("NodeBackups.check_host_path", timeout=SHORT_CALL_SECONDS)
+    def check_host_path(self, request: host_path_restore.Request) -> bool:
+        """See `host_path_restore.check`."""
+        return host_path_restore.check(self._session.layout, request)
+
+    @rpc("NodeBackups.restore_host_paths", timeout=None)
+    def restore_host_paths(self, access: RepositoryAccess, requests: list[host_path_restore.Request]) -> None:
+        """Restores directories of this host, through the relay."""
+        layout, report = self._session.layout, self._session.connection.report
+        with backup_lock(layout, report), self._restic(access, is_relayed=True) as restic:
+            host_path_restore.restore(layout, restic, requests, report)
 
     @contextmanager
     def _restic(self, access: RepositoryAccess, is_relayed: bool) -> Iterator[Restic]:

@@ -183,6 +183,12 @@ class NodeVolumes:
                 raise CommandError(f"a pod still has volume {volume} mounted; see `skiff logs kubelet` there")
             time.sleep(POLL_SECONDS)
 
+    @rpc("NodeVolumes.keep_excluded", timeout=None)
+    def keep_excluded(self, volume: str, restored: Copy, excluded: list[str]) -> None:
+        """Adds the directories that a backup has excluded to its restored copy, from the live or deleted one."""
+        session = self._session
+        volume_data.keep_excluded(session.store, volume, session.lock(volume).path(restored), excluded)
+
     @rpc("NodeVolumes.promote")
     def promote(self, volume: str, record: VolumeRecord, proof: str, claim: ClaimRecord) -> None:
         """Does what the kubelet would do for the next pod. Fails unless the live copy is then the current one."""

@@ -27,7 +27,7 @@ from skiff.backup import (
 from skiff.backup.capture import pause, scan
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.restic_output import Damage
-from skiff.storage import claim_restore, node_parts, schedule_update
+from skiff.storage import node_parts, schedule_update
 from skiff.storage.agent import receiver
 from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.relay import backends
@@ -153,10 +153,9 @@ class FakeNode(LocalCluster):
         writers = pause.Writers
         monkeypatch.setattr(pause, "Writers", lambda socket, _: writers(socket, []))
         monkeypatch.setattr(scan.RacyWindow, "covers", lambda *_: False)  # as if all files were old
-        for module in (restore_phases, repository, rehearsal, schedule_update, claim_restore, receiver):
+        for module in (restore_phases, repository, rehearsal, schedule_update, node_parts, receiver):
             monkeypatch.setattr(module, "Restic", self._open)
-        for module in (node_parts, claim_restore):
-            monkeypatch.setattr(module, "relay", lambda *_: nullcontext())
+        monkeypatch.setattr(node_parts, "relay", lambda *_: nullcontext())
         monkeypatch.setattr(NodeBackups, "_restic", lambda _, to, is_relayed: nullcontext(self.repositories[str(to)]))
         monkeypatch.setattr(receiver, "sync_filesystem", lambda _: None)
         monkeypatch.setattr(backends, "lacks_rclone", lambda _: False)

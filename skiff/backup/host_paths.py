@@ -1,0 +1,184 @@
+"""Checks the host directories that the administrator has included in a schedule, and opens them for a backup.
+
+Ordinary users or pods may own their parents. So a path is resolved once, when it is included, and is later opened
+without following links. Functions raise CommandError or OSError.
+"""
+
+import hashlib
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from apimachinery import Obj
+from component_base import mount_table, mounting
+from component_base.safe_paths import is_mount_point, pinned_directory
+from component_base.suggested_commands import shell_command
+from contracts.backup_manifests import Manifest, ManifestVolume
+from contracts.storage_operations import HostPath
+from skiff.backup import coverage, exclusions, file_destination
+from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
+from skiff.node.host import storage_checks
+
+
+class Directory(msgspec.Struct, frozen=True):
+    """An included directory, and what is left out of it; see `exclusions`."""
+
+    location: HostPath
+    excluded: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        return volume_name(self.location)
+
+    def describe(self) -> ManifestVolume:
+        return ManifestVolume(name=self.name, node=self.location.node, hostPath=self.location)
+
+    def is_reached_by(self, mount: coverage.Mount) -> bool:
+        """Returns whether a pod on its node has a part of it that is not excluded."""
+        for root in {self.location.path, self.location.real} if mount.host_path else ():
+            is_excluded = any(coverage.contains(f"{root}/{path}", mount.host_path) for path in self.excluded)
+            if coverage.contains(mount.host_path, root) or (
+                coverage.contains(root, mount.host_path) and not is_excluded
+            ):
+                return True
+        return False
+
+    def is_needed_by(self, mount: coverage.Mount) -> bool:
+        """Returns whether a pod must be stopped for its restore. One that only reads a parent directory need not."""
+        return self.is_reached_by(mount) and (mount.is_writable or self.location.contains(mount.host_path))
+
+
+def volume_name(location: HostPath) -> str:
+    """Returns what stands for the name of a PersistentVolume in snapshots and manifests."""
+    return f"host-{hashlib.sha256(str(location).encode()).hexdigest()[:32]}"
+
+
+def parse(text: str, default_node: str) -> HostPath:
+    """Parses [NODE:]DIRECTORY. Only a directory without a node may be relative."""
+    node, separator, path = text.partition(":")
+    if not separator or "/" in node:
+        node, path = default_node, text and os.path.abspath(text)
+    if not (node and path.startswith("/") and path.strip("/") and path.isprintable()):
+        raise CommandError(f"{text!r} is not a directory of a host; pass DIRECTORY or NODE:/DIRECTORY")
+    return HostPath(node=node, path=os.path.normpath(path).replace("//", "/"))
+
+
+def included(entries: Sequence[HostPath]) -> list[Directory]:
+    """Returns a schedule's directories. Each leaves out the other entries inside it, so nothing is stored twice."""
+    directories = []
+    for entry in (entry for entry in entries if not entry.exclude):
+        others = (other for other in entries if other.node == entry.node and other.path != entry.path)
+        inner = [
+            path.removeprefix(f"{root}/")
+            for other in others
+            for root, path in {(entry.path, other.path), (entry.real, other.real)}
+            if path.startswith(f"{root}/")
+        ]
+        try:
+            directories.append(Directory(entry, exclusions.normalize(inner)))
+        except ValueError as error:
+            raise CommandError(f"{entry}: {error}") from error
+    return directories
+
+
+def written_by(directories: Iterable[Directory], volumes: Mapping[str, Obj], pod: Obj) -> set[str]:
+    """Returns NODE:DIRECTORY of those to which a pod on their node can write. `volumes` is from `coverage.by_claim`."""
+    mounts = [m for m in coverage.mounts(pod["metadata"]["namespace"], pod["spec"], volumes) if m.is_writable]
+    return {str(directory.location) for directory in directories if any(map(directory.is_reached_by, mounts))}
+
+
+def in_backup(entries: Iterable[ManifestVolume]) -> list[Directory]:
+    return [Directory(entry.hostPath, entry.excluded) for entry in entries if entry.hostPath]
+
+
+def used_by(
+    manifest: Manifest, stored: Sequence[SavedObject], workloads: Sequence[SavedObject], volumes: Mapping[str, Obj]
+) -> tuple[list[ManifestVolume], list[str]]:
+    """Returns a backup's directories to which a namespace wrote, and the names of its other writable `coverage.mounts`.
+
+    `stored` has its pods. A workload that had none may use any node. `volumes` is from `coverage.by_claim`.
+    """
+    pods = [saved for saved in stored if saved.resource == "pods" and saved.body["spec"].get("nodeName")]
+    places = [
+        (saved.namespace, (saved.pod_spec or {}).get("nodeName", ""), mount)
+        for saved in (*pods, *workloads)
+        for mount in coverage.mounts(saved.namespace, saved.pod_spec or {}, volumes)
+        if mount.is_writable
+    ]
+    located = {mount.host_path for _, node, mount in places if node}
+    directories, used, unsaved = in_backup(manifest.volumes), set[str](), set[str]()
+    for namespace, node, mount in places:
+        if mount.host_path and not node and mount.host_path in located:
+            continue
+        reached = [d for d in directories if node in ("", d.location.node) and d.is_reached_by(mount)]
+        used.update(directory.name for directory in reached)
+        if not any(directory.location.contains(mount.host_path) for directory in reached):
+            place = mount.host_path and f"{node or manifest.nodes[0].name}:{mount.host_path}"
+            unsaved.add(mount.claim or place or f"{namespace}/{mount.volume}")
+    return [entry for entry in manifest.volumes if entry.name in used], sorted(unsaved)
+
+
+def check_allowed(layout: Layout, path: Path) -> None:
+    """Rejects the real paths that skiff must neither back up nor replace."""
+    if coverage.is_system_path(str(path)):
+        raise CommandError(f"{path} is a system directory; pass the directory that has an application's data")
+    for own in map(Path.resolve, (layout.state, layout.run, storage_checks.volumes_directory(layout))):
+        if own.is_relative_to(path) or path.is_relative_to(own):
+            raise CommandError(f"{path} overlaps skiff's own directory {own}")
+
+
+def resolve(layout: Layout, directory: Directory) -> HostPath:
+    """Returns a directory of this host with its real path and its mounts. Fails unless it can be backed up."""
+    location = directory.location
+    real = Path(os.path.realpath(location.path))
+    mounts = file_destination.require_mounts(Path(location.path), frozenset(location.mounts))
+    check_allowed(layout, real)
+    if not real.is_dir():
+        reason = "is not a directory; pass the directory that has it" if real.exists() else "does not exist"
+        raise CommandError(f"{location.path} {reason}")
+    if inner := submounts(real, directory.excluded):
+        raise CommandError(f"{inner[0]} is another filesystem; pass --include-path or --exclude-path for it, too")
+    return replace(location, realPath="" if str(real) == location.path else str(real), mounts=tuple(sorted(mounts)))
+
+
+def submounts(directory: Path, excluded: Sequence[str]) -> list[str]:
+    """Returns the mount points below a real path, except those in its `excluded` directories."""
+    points = mount_table.mount_points_under(str(directory), mount_table.read())
+    return [point for point in points if not any(coverage.contains(f"{directory}/{path}", point) for path in excluded)]
+
+
+@contextmanager
+def mounted(layout: Layout, directory: Directory) -> Iterator[Path]:
+    """Yields a read-only bind mount of a directory, which has its `name`. Needs the node's backup lock."""
+    location, parent = directory.location, layout.run / "host-paths"
+    try:
+        if (real := resolve(layout, directory).real) != location.real:
+            raise CommandError(f"it now leads to {real}")
+    except CommandError as error:
+        command = shell_command("skiff backup schedule set --include-path", location)
+        raise CommandError(f"{error}. If it has moved for good, run `{command}`") from error
+    parent.mkdir(0o700, exist_ok=True)
+    (point := parent / directory.name).mkdir(exist_ok=True)
+    with pinned_directory("/", Path(location.real).parts[1:]) as source:
+        mounting.mount(str(source), str(point), "", mounting.MS_BIND)
+    try:
+        mounting.restrict_tree(str(point.resolve()), read_only=True)
+        yield point
+        if not is_mount_point(point):  # it would have been stored as empty
+            raise CommandError(f"the node was stopped while {location} was read")
+    finally:
+        mounting.unmount(str(point))
+        point.rmdir()  # which also detaches it in the mount namespaces that were created meanwhile
+
+
+def unmount_leftovers(layout: Layout) -> None:
+    """Releases the disks that a killed backup has kept busy. Needs the node's backup lock."""
+    for point in (layout.run / "host-paths").glob("*"):
+        mounting.unmount(str(point))
+        point.rmdir()

@@ -1,0 +1,233 @@
+"""The phases of `skiff restore --namespace` and `--pvc` that concern API objects; see `restore_phases`."""
+
+from functools import partial
+
+from component_base.clock import SystemClock
+from component_base.logs import escape_control_chars
+from component_base.suggested_commands import shell_command
+from contracts.local_path_volumes import node_affinity_for
+from contracts.volume_records import VolumeRecord
+from kubeclient.paths import path_segment
+from kubeclient.rest import RestClient
+from kubelet.volumes.local_path_store import (
+    ClaimRecord,
+    LocalPathVolumeStore,
+    is_local_path_volume,
+    is_sized_volume,
+    volume_source,
+)
+from skiff.backup import (
+    cluster_dependencies,
+    copy_ownership,
+    copy_report,
+    coverage,
+    host_paths,
+    inventory,
+    namespace_copy,
+    namespace_restore,
+    namespace_restore_plan,
+    restore_outcome,
+    restore_source,
+    served_versions,
+)
+from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
+from skiff.backup.restore_context import RestoreContext, SavedVolume
+from skiff.errors import CommandError
+from skiff.manifests.lock import lock_manifests
+from skiff.node.config import settings
+
+
+def read_objects(context: RestoreContext) -> None:
+    if not context.options.volumes_only:
+        config = settings.require(context.layout)
+        if config.role == "worker":
+            raise CommandError("this host is a worker; restore objects on a control-plane node")
+        context.stored_objects = namespace_restore.read(context.backup, context.options.namespace)
+        context.objects = namespace_restore.select(context.stored_objects, context.options.namespace)
+        namespace_restore.keep_default_pod_security(context.objects[0], context.backup.config, config)
+        _check_other_storage(context)
+        inventory.call_api(config, context.layout, partial(_compare_with_cluster, context))
+        inventory.call_api(config, context.layout, partial(_select_targets, context))
+
+
+def _check_other_storage(context: RestoreContext) -> None:
+    """Keeps applications from starting on an empty host directory whose files are in the backup."""
+    options, manifest = context.options, context.manifest
+    if manifest is None or options.claim or options.new_name:
+        return
+    volumes = coverage.by_claim(saved.body for saved in context.objects if saved.resource == VOLUMES)
+    used, unsaved = host_paths.used_by(manifest, context.stored_objects, context.objects, volumes)
+    missing = []
+    for entry in (entry for entry in used if entry.snapshot and entry.label not in options.skip_volumes):
+        if entry.empty or context.has_host_files(context, entry):
+            context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
+        else:
+            missing.append(entry)
+    if missing:
+        raise CommandError(
+            f"nothing was restored, since its pods would start without the files of {missing[0].label}. "
+            f"First run `{restore_source.host_path_command(context, missing)}`, or pass --skip-volume with that name"
+        )
+    for name in (*unsaved, *(entry.label for entry in used if not entry.snapshot)):
+        context.report(
+            escape_control_chars(f"warning: the backup has no data of {name}, so its pods get what is there")
+        )
+
+
+async def _compare_with_cluster(context: RestoreContext, client: RestClient) -> None:
+    """Adapts the saved objects to this cluster, and reports those that exist with another content."""
+    options = context.options
+    if not options.claim:
+        context.objects, problems = await served_versions.convert(context.objects, client)
+        context.problems += [] if options.new_name else problems  # a copy leaves out custom resources
+    if options.new_name:
+        return
+    if options.claim:
+        users = [saved for saved in context.objects if saved.uses_claim(options.claim)]
+        context.awaited = [saved for saved in users if await client.find(saved.path)]
+    else:
+        await _add_cluster_objects(context, client)
+        context.awaited = context.objects
+    if await namespace_restore.report_differences(context.objects, context.report, client) and context.manifest:
+        command = shell_command("skiff rollback -n", options.namespace, f"--snapshot={context.manifest.short_id}")
+        context.report(f"a newer version would run on the restored data; `{command}` takes the objects back, too")
+
+
+async def _add_cluster_objects(context: RestoreContext, client: RestClient) -> None:
+    """Adds the cluster-scoped objects of --include, and names the other missing ones."""
+    include, objects = set(context.options.include), context.objects
+    needed = cluster_dependencies.others(objects, context.stored_objects, context.options.namespace)
+    if unknown := include.difference(*({saved.resource, str(saved)} for saved in needed)):
+        raise CommandError(
+            f"--include: the namespace needs no {min(unknown)!r}; a restore without it lists what it needs"
+        )
+    wanted = [saved for saved in needed if not include.isdisjoint({saved.resource, str(saved)})]
+    # A webhook whose pods do not run yet would deny the rest. Pods, on the other hand, need their permissions.
+    last = [saved for saved in wanted if saved.resource.endswith("registration.k8s.io")]
+    index = next((index for index, saved in enumerate(objects) if saved.needs_restrictions), len(objects))
+    context.objects = [*objects[:index], *(saved for saved in wanted if saved not in last), *objects[index:], *last]
+    if missing := [saved for saved in needed if saved not in wanted and await client.find(saved.path) is None]:
+        flags = shell_command(
+            "--keep-volumes", *(f"--include={name}" for name in sorted({s.resource for s in missing}))
+        )
+        context.problems.append(
+            "\n    ".join(
+                [
+                    "these cluster-scoped objects of its applications are missing:",
+                    *map(str, missing),
+                    f"They grant access or affect all namespaces. To create them, restore again with `{flags}`",
+                ]
+            )
+        )
+
+
+async def _select_targets(context: RestoreContext, client: RestClient) -> None:
+    """Applies --pvc and --as, and sets aside the volumes that involve another node or name."""
+    options, saved = context.options, context.objects
+    if options.claim:
+        saved = context.objects = namespace_restore_plan.select_claim(saved, options.claim)
+    if options.new_name and options.claim:
+        new = options.new_name.split("/")
+        context.objects = [namespace_restore_plan.renamed(obj, options.namespace, *new) for obj in saved]
+        copy_ownership.rewrite(context.objects, options.namespace, new[0])
+    elif options.new_name:
+        copy = context.copy = namespace_copy.plan(saved, options.namespace, options.new_name, options.include)
+        saved, context.objects = copy.sources, copy.objects
+        stopped = {str(entry.copy) for entry in copy.stopped}
+        context.awaited = [obj for obj in copy.objects if str(obj) not in stopped]
+    volumes = [
+        SavedVolume(source, target)
+        for source, target in zip(saved, context.objects, strict=True)
+        if source.resource == VOLUMES and is_local_path_volume(source.body)
+    ]
+    if options.claim and (claim := await client.find(context.objects[-1].path)) and claim["spec"].get("volumeName"):
+        # The PVC stays the same object, even if it was created again with another volume.
+        live = await client.find(f"/api/v1/{VOLUMES}/{path_segment(claim['spec']['volumeName'])}")
+        if (
+            live
+            and is_local_path_volume(live)
+            and live["spec"].get("claimRef", {}).get("uid") == claim["metadata"]["uid"]
+        ):
+            volumes, context.objects = [SavedVolume(volumes[0].source, SavedObject(VOLUMES, live))], []
+    elif options.claim and await client.find(context.objects[0].path):
+        context.objects = context.objects[1:]
+    is_plain = not (options.claim or options.new_name or options.destination)
+    context.cluster_volumes = [v for v in volumes if not (is_plain and await _is_local(context, v.source, client))]
+
+
+async def _is_local(context: RestoreContext, saved: SavedObject, client: RestClient) -> bool:
+    """Returns whether this node's backup has a volume that has never had another copy, or another cluster's has."""
+    own, node = settings.require(context.layout).node_name, inventory.volume_node_name(saved.body)
+    live = await client.find(saved.path)
+    records = [VolumeRecord.parse(body["metadata"].get("annotations")) for body in (saved.body, live) if body]
+    has_copies = any((LocalPathVolumeStore(context.volumes_directory).copies / saved.name).glob("*.lock"))
+    if has_copies or any(record.generation or record.hold for record in records):
+        return False
+    if live and inventory.volume_node_name(live) != own:
+        return False
+    if _has_had_other_volume(context, saved) or context.options.copies:
+        return False
+    return context.source.node in ("", node) and (node == own or not context.is_same_cluster)
+
+
+def _has_had_other_volume(context: RestoreContext, saved: SavedObject) -> bool:
+    claim, store = str(ClaimRecord.from_pv(saved.body)), LocalPathVolumeStore(context.volumes_directory)
+    local = [*store.names(), *(entry.volume for entry in store.trashed())]
+    names = {name for name in local if str(store.claim(name)) == claim}
+    names |= {volume.name for backup in context.backups.list() for volume in backup.volumes if volume.claim == claim}
+    return context.manifest is not None and bool(names - {saved.name})
+
+
+def pause_manifests(context: RestoreContext) -> None:
+    """Keeps this node from creating empty PVCs, or scaling their pods up, until the restore ends."""
+    if context.layout.run.exists():
+        context.cleanup.enter_context(lock_manifests(context.layout, context.report))
+
+
+def check_conflicts(context: RestoreContext) -> None:
+    if context.objects:
+        config = settings.require(context.layout)
+        accept_labels = context.options.accept_namespace_labels
+        check = partial(namespace_restore.check_conflicts, context.objects, accept_labels=accept_labels)
+        inventory.call_api(config, context.layout, check)
+
+
+def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
+    others = {volume.target.name for volume in context.cluster_volumes}
+    volumes = (saved for saved in context.objects if saved.resource == VOLUMES and saved.name not in others)
+    return [saved for saved in volumes if is_local_path_volume(saved.body)]
+
+
+def create_objects(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    volumes = LocalPathVolumeStore(context.volumes_directory)
+    for saved in _local_path_pvs(context):
+        title = f"PVC {ClaimRecord.from_pv(saved.body)}"
+        node = inventory.volume_node_name(saved.body)
+        if path := volumes.locate(saved.name):  # its cluster or directory may differ
+            if node != config.node_name:
+                context.report(f"{title} was on node {node}, and now uses this node's copy")
+            saved.body["spec"] |= volume_source(path, is_sized_volume(saved.body))
+            saved.body["spec"]["nodeAffinity"] = node_affinity_for(config.node_name)
+            if is_sized_volume(saved.body) and not config.pool_bytes:
+                context.problems.append(f"{title} is restored, but its pods wait for `skiff up --pool-size` here")
+        else:
+            context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
+    accept = context.options.accept_namespace_labels
+    create = partial(namespace_restore.create, context.objects, SystemClock(), context.report, accept_labels=accept)
+    left_out = {entry.copy.body["metadata"]["uid"] for entry in context.copy.left_out} if context.copy else set()
+    context.problems += inventory.call_api(
+        config, context.layout, partial(create, left_out=left_out, is_copy=bool(context.options.new_name))
+    )
+    if context.copy:
+        explain = partial(copy_report.explain, context.copy, context.report)
+        context.problems += inventory.call_api(config, context.layout, explain)
+
+
+def wait_for_applications(context: RestoreContext) -> None:
+    if context.awaited:
+        # Its pods cannot start on a volume that is missing or held, and the result is known to be incomplete.
+        seconds = 0.0 if context.problems else context.options.timeout
+        expected = restore_outcome.expected_counts(context.awaited)
+        wait = partial(restore_outcome.wait, context.awaited, expected, seconds, SystemClock(), context.report)
+        context.problems += inventory.call_api(settings.require(context.layout), context.layout, wait)

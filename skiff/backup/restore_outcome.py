@@ -1,0 +1,130 @@
+"""Checks that what ran at the time of a backup runs again after its restore."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from apimachinery import Obj
+from apimachinery.errors import tolerate
+from component_base.clock import Clock
+from component_base.suggested_commands import shell_command
+from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
+from diagnostics.client import Reader
+from diagnostics.why import diagnose
+from diagnostics.why.objects import field
+from diagnostics.why.text import join
+from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff.backup.namespace_restore_plan import CLAIMS, SCALED, SavedObject
+
+#: A container without a readiness probe is ready until it crashes.
+STABLE_SECONDS = 5.0
+POLL_SECONDS, PROGRESS_SECONDS = 0.5, 15.0
+MAX_DIAGNOSED = 10
+
+
+def count_ready(resource: str, body: Obj) -> int:
+    """Returns how many pods of a workload are ready. For any other object, 1 if its status says that it works."""
+    conditions = field(body, "status.conditions")
+    true = (
+        [field(c, "type") for c in conditions if field(c, "status") == "True"] if isinstance(conditions, list) else []
+    )
+    if resource in SCALED:
+        return field(body, "status.readyReplicas", 0)
+    if resource == "daemonsets.apps":
+        return field(body, "status.numberReady", 0)
+    if resource == "jobs.batch":
+        return int(bool(field(body, "status.ready")) or "Complete" in true)
+    if resource == "services":
+        return int(bool(field(body, "status.loadBalancer.ingress")))
+    if resource in (CLAIMS, "pods") and field(body, "status.phase") in ("Bound", "Succeeded"):
+        return 1
+    return int("Ready" in true)
+
+
+def expected_counts(objects: Sequence[SavedObject]) -> dict[str, int]:
+    """Returns the `count_ready` of the namespaced objects that worked, by RESOURCE/NAME."""
+    return {str(saved): n for saved in objects if saved.namespace and (n := count_ready(saved.resource, saved.body))}
+
+
+def shortfall(saved: SavedObject, expected: int, live: Obj | None) -> str:
+    """Returns how an object works less than at the backup, or "". One that its owner has scaled down does not."""
+    if live is None:
+        return "" if field(saved.body, "spec.ttlSecondsAfterFinished") is not None else "does not exist"
+    if saved.resource in SCALED:
+        expected = min(expected, live["spec"].get("replicas", 1))
+    elif saved.resource == "daemonsets.apps":  # another cluster may have fewer nodes
+        expected = min(expected, field(live, "status.desiredNumberScheduled", 0) or 1)
+    elif saved.resource == "services" and live["spec"].get("type") != "LoadBalancer":
+        return ""
+    ready = count_ready(saved.resource, live)
+    if saved.resource in (*SCALED, "daemonsets.apps"):
+        return f"has {ready} of {expected} pods ready" if ready < expected else ""
+    return "" if ready else {CLAIMS: "is not bound", "services": "has no address"}.get(saved.resource, "is not ready")
+
+
+async def wait(
+    objects: Sequence[SavedObject],
+    expected: Mapping[str, int],
+    seconds: float,
+    clock: Clock,
+    report: Callable[[str], None],
+    client: RestClient,
+) -> list[str]:
+    """Waits for about `seconds` until the `expected_counts` are reached and stay so. Returns the problems."""
+    objects = [saved for saved in objects if str(saved) in expected]
+    if not objects:
+        return []
+    if not seconds:
+        report("warning: it was not checked whether the applications run")
+        return []
+    stable_seconds = STABLE_SECONDS if any(saved.pod_spec for saved in objects) else 0.0
+    stable_since = next_report = clock.monotonic()
+    deadline, restarts = stable_since + max(seconds, 2 * stable_seconds), None
+    while True:
+        live = {str(saved): await client.find(saved.path) for saved in objects}
+        failing = {str(s): text for s in objects if (text := shortfall(s, expected[str(s)], live[str(s)]))}
+        previous, restarts, now = restarts, await _restarts(objects[0].namespace, client), clock.monotonic()
+        if failing or any(restarts.get(uid, count) > count for uid, count in (previous or {}).items()):
+            stable_since = now
+        if now >= deadline or (not failing and now - stable_since >= stable_seconds):
+            break
+        if failing and now >= next_report:
+            report(f"waiting for {join(failing)}")
+            next_report = now + PROGRESS_SECONDS
+        await clock.sleep(POLL_SECONDS)
+    for saved in objects:
+        await _report_changes(saved, live[str(saved)] or {}, report, client)
+    hint = shell_command("skiffctl why -n", objects[0].namespace)
+    problems = []
+    for name, text in failing.items():
+        cause = f"see `{hint}`"
+        if (body := live[name]) and len(problems) < MAX_DIAGNOSED:
+            diagnosis = await diagnose(Reader(client), body, clock.now(), probe=False)
+            cause = f"{diagnosis.summary}; {cause}" if diagnosis.findings else cause
+        problems.append(f"{name} worked at the time of the backup, but {text}: {cause}")
+    if not failing and now - stable_since < stable_seconds:
+        problems.append(f"the pods have not stayed ready for {stable_seconds:g}s; see `{hint}`")
+    return problems
+
+
+async def _restarts(namespace: str, client: RestClient) -> dict[str, int]:
+    """Returns the restarts of each pod. Its workload's status may never show a quick one."""
+    pods = (await client.get(f"/api/v1/namespaces/{namespace}/pods"))["items"]
+    return {
+        pod["metadata"]["uid"]: sum(status["restartCount"] for status in field(pod, "status.containerStatuses", ()))
+        for pod in pods
+    }
+
+
+async def _report_changes(saved: SavedObject, live: Obj, report: Callable[[str], None], client: RestClient) -> None:
+    if saved.resource in SCALED and field(live, "spec.replicas") == 0 and (count := field(saved.body, "spec.replicas")):
+        command = shell_command("kubectl scale -n", saved.namespace, saved, f"--replicas={count}")
+        report(f"warning: {saved} stays scaled down, as it was before the restore; `{command}` starts it")
+    preferred = field(live, "metadata.annotations", {}).get(PREFERRED_IPS_ANNOTATION)
+    if saved.resource == "services" and preferred and (addresses := load_balancer_ips(live)):
+        if set(addresses) != set(preferred.split(",")):
+            report(f"warning: {saved} has the address {join(addresses)}, since {preferred!r} is not free in the pool")
+        with tolerate(404):
+            await client.patch(saved.path, {"metadata": {"annotations": {PREFERRED_IPS_ANNOTATION: None}}}, MERGE_PATCH)
+
+
+def load_balancer_ips(service: Obj) -> list[str]:
+    return [entry["ip"] for entry in field(service, "status.loadBalancer.ingress", ()) if "ip" in entry]

@@ -1,0 +1,182 @@
+"""Decides what a rollback does with each object of a namespace. Pure."""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from apimachinery import Obj
+from apimachinery.patch import merge_patch
+from diagnostics.why.objects import field
+from skiff.backup import object_differences, workload_state
+from skiff.backup.copy_ownership import helm_release
+from skiff.backup.namespace_copy import stop_patch
+from skiff.backup.namespace_restore_plan import CLAIMS, INGRESSES, SavedObject, manifest_for_restore, select
+from skiff.backup.object_differences import ASSIGNED_FIELDS, VOLATILE_ANNOTATIONS
+
+JOBS = "jobs.batch"
+#: By the label or annotation that it puts on its objects.
+_CONTROLLERS = {
+    "argocd.argoproj.io/tracking-id": "Argo CD",
+    "argocd.argoproj.io/instance": "Argo CD",
+    "kustomize.toolkit.fluxcd.io/name": "Flux",
+    "helm.toolkit.fluxcd.io/name": "Flux",
+    "objectset.rio.cattle.io/id": "Fleet",
+    "configmanagement.gke.io/managed": "Config Sync",
+}
+_DIGEST = re.compile(r"(?P<repository>.*@)?(?P<digest>sha256:[0-9a-f]{64})")
+
+
+class Action(StrEnum):
+    REVERT = "revert"
+    CREATE = "create"
+    DELETE = "delete"
+    STOP = "leave stopped"
+    KEEP = "keep"
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    action: Action
+    #: As in the backup, unless it is newer.
+    subject: SavedObject
+    reason: str = ""
+    live: Obj | None = None
+
+    def __str__(self) -> str:
+        return f"{self.action} {self.subject}" + (f": {self.reason}" if self.reason else "")
+
+
+def is_protected(saved: SavedObject) -> bool:
+    """Returns whether an object restricts the namespace or grants access to it. Those may have been tightened."""
+    return saved.is_restriction or saved.resource.endswith(".rbac.authorization.k8s.io")
+
+
+def plan(
+    saved: Sequence[SavedObject], live: Sequence[SavedObject], uses_restored_data: Callable[[SavedObject], bool]
+) -> list[Step]:
+    """Returns the steps in their order. `saved` is from `select`, and `live` has all objects in the namespace."""
+    wanted = {str(obj): obj for obj in saved if obj.namespace}
+    present = {str(obj): obj for obj in live}
+    steps = list(filter(None, (_step_for_saved(obj, present.get(key)) for key, obj in wanted.items())))
+    releases = set(map(helm_release, saved)) - {""}
+    for obj in select(live, saved[0].name):
+        if str(obj) not in wanted:
+            steps.append(_step_for_newer(obj, releases, uses_restored_data))
+    changed = {step.live["metadata"]["uid"] for step in steps if step.live and step.action != Action.KEEP}
+    for job in (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body)):
+        if any(owner["uid"] in changed for owner in field(job.body, "metadata.ownerReferences", ())):
+            steps.append(Step(Action.DELETE, job, "it is a run of the newer version", job.body))
+    # An operator would undo the change of a workload whose custom resource is still the newer one.
+    return sorted(steps, key=lambda step: (step.action == Action.DELETE, step.subject.pod_spec is not None))
+
+
+def _step_for_saved(saved: SavedObject, live: SavedObject | None) -> Step | None:
+    if live is None:
+        if is_protected(saved):
+            return Step(Action.KEEP, saved, "it stays deleted, since restrictions and permissions are not rolled back")
+        return Step(Action.CREATE, saved)
+    fields = object_differences.describe(saved, live.body)
+    if workload_state.is_finished(live.resource, live.body):
+        return Step(Action.REVERT, saved, "it had not finished at the backup, and runs again", live.body)
+    if not fields:
+        return None
+    has_gained_protection = saved.resource == INGRESSES and saved.is_open_ingress and not live.is_open_ingress
+    if is_protected(saved) or has_gained_protection:
+        return Step(Action.KEEP, saved, f"restrictions and permissions are not rolled back ({fields})", live.body)
+    if saved.resource == CLAIMS:
+        return Step(Action.KEEP, saved, f"a PVC keeps its settings ({fields})", live.body)
+    return Step(Action.REVERT, saved, fields, live.body)
+
+
+def _step_for_newer(live: SavedObject, releases: set[str], uses_restored_data: Callable[[SavedObject], bool]) -> Step:
+    if helm_release(live) in releases:
+        return Step(Action.DELETE, live, "it is Helm's record of another revision", live.body)
+    if live.pod_spec is None or live.resource == "pods":
+        return Step(Action.KEEP, live, "it is not in the backup", live.body)
+    reason = ""
+    if uses_restored_data(live):
+        reason = "uses a restored volume"
+    elif field(live.body, "metadata.annotations", {}).get("meta.helm.sh/release-name") in releases:
+        reason = "belongs to a Helm release that is rolled back"
+    elif live.resource == JOBS:
+        reason = "could migrate the data again"
+    if reason:
+        return Step(Action.STOP, live, f"it is not in the backup, and {reason}", live.body)
+    return Step(
+        Action.KEEP, live, "it is not in the backup, and starts again; stop it if it changes the data", live.body
+    )
+
+
+def is_undone(step: Step, live: Obj | None) -> bool:
+    """Returns whether a workload would run what a step has reverted or stopped, given its `live` state afterwards."""
+    if live is None or step.live is None or step.subject.pod_spec is None:
+        return False
+    if step.action == Action.STOP:
+        return merge_patch.apply(live, stop_patch(step.subject)) != live
+    before, now = (SavedObject(step.subject.resource, body).pod_spec for body in (step.live, live))
+    return step.action == Action.REVERT and now == before != step.subject.pod_spec
+
+
+def reverted(saved: SavedObject, live: Obj) -> Obj:
+    """Returns the body of the update that gives a live object its saved content."""
+    body = manifest_for_restore(saved)
+    annotations = {k: v for k, v in field(body, "metadata.annotations", {}).items() if k not in VOLATILE_ANNOTATIONS}
+    annotations |= {k: v for k, v in field(live, "metadata.annotations", {}).items() if k in VOLATILE_ANNOTATIONS}
+    body["metadata"] = live["metadata"] | {"labels": field(body, "metadata.labels", {}), "annotations": annotations}
+    if "status" in live:  # a custom resource may have no subresource for it
+        body["status"] = live["status"]
+    if saved.resource == "services" and "None" not in (body["spec"].get("clusterIP"), live["spec"].get("clusterIP")):
+        body["spec"] = {key: value for key, value in body["spec"].items() if key not in ASSIGNED_FIELDS}
+    return body
+
+
+def gitops_controllers(steps: Sequence[Step]) -> Iterator[tuple[str, Step]]:
+    """Yields each step that a controller would undo, with that controller's name."""
+    for step in (step for step in steps if step.action != Action.KEEP and step.live):
+        marks = field(step.live, "metadata.labels", {}) | field(step.live, "metadata.annotations", {})
+        names = [f"{name} ({marks[key].partition(':')[0]!r:.80})" for key, name in _CONTROLLERS.items() if key in marks]
+        managers = [entry.get("manager", "") for entry in field(step.live, "metadata.managedFields", ())]
+        names += ["Argo CD" for manager in managers if manager.startswith("argocd-")]
+        yield from ((name, step) for name in names[:1])
+
+
+def moved_tags(stored: Sequence[SavedObject], live: Sequence[SavedObject]) -> dict[str, str]:
+    """Returns the exact image that each tag had at the backup, if it now has another one, or probably has.
+
+    Otherwise an upgrade by a tag such as `latest` would not be undone. `stored` includes the backup's pods.
+    """
+    before, now = _running_images(stored), _running_images(live)
+    in_templates = {container.get("image") for obj in live for container in _containers(obj)}
+    moved = {}
+    for tag, images in before.items():
+        is_latest = tag.endswith(":latest") or ":" not in tag.rpartition("/")[2]
+        has_moved = not now[tag] <= images if tag in now else is_latest or not in_templates.isdisjoint(images)
+        if has_moved and len(images) == 1:
+            moved[tag] = min(images)
+    return moved
+
+
+def _running_images(objects: Sequence[SavedObject]) -> dict[str, set[str]]:
+    found: dict[str, set[str]] = {}
+    for pod in (o for o in objects if o.resource == "pods" and not workload_state.is_finished("pods", o.body)):
+        tags = {container["name"]: container["image"] for container in _containers(pod)}
+        for key in ("status.initContainerStatuses", "status.containerStatuses"):
+            for status in field(pod.body, key, ()):
+                tag, image = tags.get(status["name"]), _DIGEST.fullmatch(status.get("imageID", ""))
+                if tag and image and not _DIGEST.fullmatch(tag):
+                    # A node reports it, so it must not choose the repository. A local image has only an ID.
+                    found.setdefault(tag, set()).add(f"{tag}@{image['digest']}" if image["repository"] else image[0])
+    return found
+
+
+def pin_images(objects: Sequence[SavedObject], images: Mapping[str, str]) -> None:
+    """Replaces tags by the results of `moved_tags`, in place."""
+    for saved in (each for owner in objects for each in (owner, *owner.dependents)):
+        for container in _containers(saved):
+            if container.get("image") in images:
+                container["image"] = images[container["image"]]
+
+
+def _containers(saved: SavedObject) -> list[Obj]:
+    return [*field(saved.pod_spec, "initContainers", ()), *field(saved.pod_spec, "containers", ())]

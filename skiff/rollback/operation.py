@@ -1,0 +1,342 @@
+"""Plans and runs a rollback: stops the pods, saves the present state, reverts data and objects, and starts the pods.
+
+A failure before the state is saved starts the pods again. After that they stay stopped, since objects and data may not
+match, until the command has been repeated.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from msgspec.structs import replace
+
+from apimachinery import timestamps
+from component_base.suggested_commands import shell_command
+from contracts.backup_manifests import UNCHECKED, Manifest
+from contracts.volumes import VOLUMES
+from diagnostics.why.objects import field
+from skiff.backup import host_paths, manifests, namespace_restore, restore_outcome, served_versions, workload_state
+from skiff.backup.catalog import Consistency
+from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
+from skiff.backup.repository import Backups
+from skiff.backup.restore_context import RestoreContext
+from skiff.errors import CommandError
+from skiff.rollback import data_plan, object_plan, objects, pod_quota
+from skiff.rollback.object_plan import JOBS, Action, Step
+from skiff.rollback.pod_quota import PodQuota, Progress
+from skiff.storage import claim_restore, cluster_backup, host_directories
+from skiff.storage.agent.backups import NodeBackups
+from skiff.storage.cluster import Cluster, Volume, is_ready
+from skiff.storage.node_parts import serve_part
+from skiff.storage.operation import FAILURES, describe_failure
+
+#: A CronJob or an operator can add objects while others are reverted.
+MAX_PASSES = 4
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """`context` has the backup, with its objects in `stored_objects`, and the flags that a restore has too."""
+
+    context: RestoreContext
+    manifest: Manifest
+    #: NODE:DIRECTORY.
+    host_paths: Sequence[str] = ()
+    is_sync_paused: bool = False
+
+    def command(self, backup: str) -> str:
+        """Returns this command for another backup, or the same."""
+        options = self.context.options
+        flags = [f"--repository={options.repository}", "--password-file=FILE"] if options.repository else []
+        flags += [f"--skip-volume={name}" for name in options.skip_volumes]
+        flags += [*(f"--host-path={name}" for name in self.host_paths), *["--sync-paused"] * self.is_sync_paused]
+        return shell_command("skiff rollback -n", options.namespace, f"--snapshot={backup}", *flags)
+
+
+class Rollback:
+    """Call `plan` first. Methods raise CommandError, OSError, StatusError or TransportError."""
+
+    _data: data_plan.DataPlan
+    _progress: Progress
+    _saved: list[SavedObject]
+
+    def __init__(self, request: Request, cluster: Cluster) -> None:
+        self._request, self._cluster = request, cluster
+        self._context, self._manifest = request.context, request.manifest
+        self._namespace = request.context.options.namespace
+        self._quota = PodQuota(cluster, self._namespace)
+        self._is_new = True
+        #: The host directories that have files now.
+        self._directories_to_save: list[host_paths.Directory] = []
+        self._applied: list[Step] = []
+        self.lines: list[str] = []
+        self.obstacles: list[str] = []
+
+    async def plan(self) -> "Rollback":
+        """Fills in `lines` and `obstacles`. Changes nothing."""
+        cluster, stored = self._cluster, self._context.stored_objects
+        if field(await cluster.find(f"/api/v1/namespaces/{self._namespace}"), "status.phase") != "Active":
+            command = shell_command("skiff restore -n", self._namespace)
+            raise CommandError(f"namespace {self._namespace} is gone or being deleted; `{command}` brings it back")
+        pod_quota.show_jobs_as_before(stored, pod_quota.progress_in(stored))
+        selected = namespace_restore.select([obj.copy() for obj in stored], self._namespace)  # they are edited below
+        self._saved, self.obstacles = await served_versions.convert(selected, cluster.client)
+        live = await objects.read_live(cluster, self._namespace, self._saved)
+        await self._read_progress(live)
+        object_plan.pin_images(self._saved, self._progress.images)
+        self._data = data_plan.Planner(
+            manifest=self._manifest,
+            stored=stored,
+            saved=self._saved,
+            live=live,
+            live_volumes=await cluster.items(VOLUMES),
+            skipped=self._context.options.skip_volumes,
+            confirmed=self._request.host_paths,
+        ).plan()
+        if self._progress.has_started:
+            self.lines.append("finish the interrupted rollback, whose objects and data are back: start its pods")
+            return self
+        steps = object_plan.plan(self._saved, live, self._data.is_used_by)
+        saved = self._progress.saved
+        self.lines += [
+            "stop its pods, except those without a controller",
+            f"keep the state that backup {saved} has saved" if saved else "save its present state in the repository",
+            *self._data.lines,
+            *await self._check_directories(),
+            *map(str, steps),
+            *(f"run {image} instead of {tag}, which may be newer now" for tag, image in self._progress.images.items()),
+            "start its pods",
+        ]
+        await self._check(steps)
+        return self
+
+    @property
+    def title(self) -> str:
+        time = timestamps.format(self._manifest.time)
+        return f"Roll namespace {self._namespace} back to backup {self._manifest.short_id} of {time}:"
+
+    async def _read_progress(self, live: Sequence[SavedObject]) -> None:
+        own, target, earlier = self._cluster.node_name, self._manifest.id, pod_quota.progress_in(live)
+        self._is_new = earlier is None
+        if earlier and earlier.node != own and is_ready((await self._cluster.nodes()).get(earlier.node)):
+            raise CommandError(f"a rollback of this namespace has begun on node {earlier.node}; continue it there")
+        pod_quota.show_jobs_as_before(live, earlier)
+        running = (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body))
+        self._progress = Progress(
+            node=own,
+            target=target,
+            ready=restore_outcome.expected_counts([obj for obj in live if obj.resource != "pods"]),
+            images=object_plan.moved_tags(self._context.stored_objects, live),
+            jobs=frozenset(job.body["metadata"]["uid"] for job in running if not job.body["spec"].get("suspend")),
+        )
+        if earlier and earlier.target == target:
+            self._progress = replace(earlier, node=own)
+        elif earlier and not earlier.has_started:  # no pod has written since it saved the state
+            self._progress = replace(self._progress, saved=earlier.saved, volumes=earlier.volumes, ready=earlier.ready)
+
+    async def _check_directories(self) -> list[str]:
+        lines = []
+        for entry in self._data.directories:
+            request = host_directories.request_for(self._manifest, entry)
+            if has_files := await host_directories.check(request, self._cluster):
+                self._directories_to_save += host_paths.in_backup([entry])
+            lines.append(f"restore {host_directories.describe(request, has_files)}")
+        return lines
+
+    async def _check(self, steps: Sequence[Step]) -> None:
+        cluster = self._cluster
+        ready = {name for name, node in (await cluster.nodes()).items() if is_ready(node)}
+        self.obstacles += self._data.obstacles
+        self.obstacles += data_plan.unstoppable_pods(self._data, self._namespace, await cluster.pods(), ready)
+        self.obstacles += await objects.rejections(cluster, steps)
+        for volume in await cluster.volumes():
+            if volume.name in self._data.to_save and volume.node not in ready:
+                self.obstacles.append(f"PVC {volume.claim} is on node {volume.node}, which is not Ready")
+        deleted = [volume.source for volume in self._data.volumes if volume.target is volume.source]
+        await namespace_restore.check_conflicts(deleted, cluster.client)
+        for manager in await objects.managers(cluster, steps):
+            if self._request.is_sync_paused:
+                self.lines.append(f"warning: unless you have done so, this is undone: {manager}")
+            else:
+                self.obstacles.append(f"this would be undone, since {manager}, and pass --sync-paused")
+        if self._progress.saved:
+            self.obstacles += await self._unsaved(self._progress.saved, is_fresh=False)
+
+    async def run(self) -> list[str]:
+        """Returns the problems of a rollback that has come to its end."""
+        report, problems = self._cluster.report, list[str]()
+        if not self._progress.has_started:
+            await self._stop_and_save()
+        undo = self._request.command(self._progress.saved)
+        try:
+            if not self._progress.has_started:
+                report(f"the present state is saved; `{undo}` returns to it")
+                problems += await self._restore_data()
+                await self._revert_objects()
+            problems += await self._start()
+        except FAILURES as error:
+            state = "is unfinished" if self._progress.has_started else "is unfinished, and its pods stay stopped"
+            raise CommandError(
+                f"the rollback {state}: {describe_failure(error)}\nRun the command again, or undo it with `{undo}`"
+            ) from error
+        deletion = shell_command("skiff backup delete", self._progress.saved)
+        report(f"`{undo}` undoes this; that backup stays until `{deletion}`")
+        return problems
+
+    async def _stop_and_save(self) -> None:
+        if self._is_new:
+            await self._quota.create(self._progress)
+        try:
+            await self._quota.write(self._progress)
+            await self._quota.stop_pods(self._progress.jobs)
+            if not self._progress.saved:
+                volumes = (v.uid for v in await self._cluster.volumes() if v.claim.namespace == self._namespace)
+                await self._record(volumes=frozenset(volumes), saved=await self._save())
+        except FAILURES as error:
+            if self._progress.saved:
+                raise
+            await self._quota.remove()
+            await self._quota.start_pods(self._progress.jobs)
+            raise CommandError(f"nothing was changed, and the pods start again: {describe_failure(error)}") from error
+
+    async def _record(self, **changes: object) -> None:
+        await self._quota.write(replace(self._progress, **changes))
+        self._progress = replace(self._progress, **changes)
+
+    async def _save(self) -> str:
+        self._cluster.report("saving the present state")
+        selection = cluster_backup.Selection(self._namespace, self._data.to_save, self._directories_to_save)
+        access = self._context.backups.repositories[self._manifest.repository].access()
+        identifier, problems = await cluster_backup.save_selection(self._cluster, access, selection)
+        if missing := await self._unsaved(identifier, is_fresh=True):
+            raise CommandError("\n  ".join(["the present state cannot be saved:", *missing, *problems]))
+        for problem in problems:
+            self._cluster.report(f"warning: {problem}")
+        return identifier
+
+    async def _unsaved(self, identifier: str, is_fresh: bool) -> list[str]:
+        """Reads the saved state back from the repository, and names what it lacks of the data to be overwritten."""
+        accesses = [repository.access() for repository in self._context.backups.repositories.values()]
+        saved = await asyncio.to_thread(Backups(accesses, self._cluster.report).find, identifier)
+        if saved.namespace != self._namespace or not saved.datastore_nodes:
+            return [f"backup {identifier} lacks the namespace's objects"]
+        volumes = [Volume(volume.target.body) for volume in self._data.volumes if volume.target is not volume.source]
+        # A volume that the interrupted run has created had no state to save.
+        volumes = [v for v in volumes if is_fresh or v.uid in self._progress.volumes]
+        needed = {v.name: (f"PVC {v.claim}", self._data.to_save[v.name]) for v in volumes}
+        needed |= {d.name: (str(d.location), d.excluded) for d in self._directories_to_save if is_fresh}
+        held, missing = {volume.name for volume in volumes if volume.record.repair}, []
+        for name, (title, excluded) in needed.items():
+            entry = saved.volume(name)
+            is_whole = entry and manifests.saved_data(entry).is_complete and set(entry.excluded) <= set(excluded)
+            is_torn = entry and is_fresh and entry.consistency != Consistency.CONSISTENT and name not in held
+            if not (entry and is_whole) or is_torn or UNCHECKED in saved.node(entry.node).defects:
+                missing.append(f"backup {identifier} has no good copy of the present data of {title}")
+        return missing
+
+    async def _restore_data(self) -> list[str]:
+        cluster, context = self._cluster, self._context
+        context.cluster_volumes = self._data.volumes
+        if self._data.volumes:
+            await claim_restore.restore_exactly(context, cluster)
+        for node in sorted({entry.node for entry in self._data.directories}):
+            entries = sorted((e for e in self._data.directories if e.node == node), key=lambda entry: entry.label)
+            requests = [host_directories.request_for(self._manifest, entry) for entry in reversed(entries)]
+            await host_directories.restore(context.backups, self._manifest, node, requests, cluster)
+        await self._load_images()
+        return context.problems
+
+    async def _load_images(self) -> None:
+        """Loads the saved local images on the nodes that may have removed one which the pods need."""
+        nodes, lacking = await self._cluster.nodes(), set()
+        for pod in (obj.body for obj in self._context.stored_objects if obj.resource == "pods"):
+            node = pod["spec"].get("nodeName", "")
+            present = {name for image in field(nodes.get(node), "status.images", ()) for name in image.get("names", ())}
+            for status in (
+                *field(pod, "status.containerStatuses", ()),
+                *field(pod, "status.initContainerStatuses", ()),
+            ):
+                if status.get("imageID", "").startswith("sha256:") and status["image"] not in present:
+                    lacking.add(node)
+        for node in sorted(name for name in lacking if self._manifest.node(name).snapshot):
+            try:
+                async with serve_part(self._cluster, self._context.backups, self._manifest, node, node) as (
+                    agent,
+                    access,
+                ):
+                    await agent.call(NodeBackups.restore_images, access, self._manifest.node(node).snapshot)
+            except (CommandError, OSError) as error:
+                self._cluster.report(f"warning: the local images of node {node} are not restored: {error}")
+
+    async def _steps(self) -> list[Step]:
+        live = await objects.read_live(self._cluster, self._namespace, self._saved)
+        pod_quota.show_jobs_as_before(live, self._progress)
+        return object_plan.plan(self._saved, live, self._data.is_used_by)
+
+    async def _revert_objects(self) -> None:
+        done: set[str] = set()
+        for _ in range(MAX_PASSES):
+            steps = [step for step in await self._steps() if step.action not in (Action.KEEP, Action.CREATE)]
+            # Admission may add fields to each update, so one that still differs is not reverted again.
+            if not (steps := [step for step in steps if field(step.live, "metadata.uid") not in done]):
+                break
+            for step in steps:
+                await objects.apply(self._cluster, step)
+                self._cluster.report(f"{step.action} {step.subject}")
+                self._applied.append(step)
+                done.add(field(step.live, "metadata.uid"))
+        else:
+            raise CommandError(f"something keeps creating objects, such as {steps[0].subject}; pause it")
+        await objects.settle(self._cluster, self._saved)
+        if changed := await self._changed_again():
+            raise CommandError(f"something has changed {changed[0]} again; pause its operator or sync")
+        if failed := await self._create_missing(with_workloads=False):
+            raise CommandError("\n  ".join(failed))
+        await self._record(has_started=True, jobs=self._progress.jobs - done)
+
+    async def _changed_again(self) -> list[str]:
+        """Names the objects whose steps an operator, a sync or a person has undone."""
+        return [
+            str(s.subject) for s in self._applied if object_plan.is_undone(s, await self._cluster.find(s.subject.path))
+        ]
+
+    async def _create_missing(self, with_workloads: bool) -> list[str]:
+        """Workloads and custom resources come last: the former may bring pods, and the latter need webhooks."""
+        skipped = self._context.options.skip_volumes
+        missing = [step.subject for step in await self._steps() if step.action == Action.CREATE]
+        claims = [obj for obj in missing if obj.resource == CLAIMS]
+        for claim in claims:
+            if f"{claim.namespace}/{claim.name}" in {*skipped} - self._data.foreign_volumes.keys():
+                claim.body["spec"].pop("volumeName", None)  # it gets a new, empty volume
+        volumes = {claim.body["spec"].get("volumeName") for claim in claims}
+        wanted = [
+            obj
+            for obj in self._saved
+            if not object_plan.is_protected(obj) and (obj.resource != CLAIMS or obj in claims)
+            if obj.resource != "persistentvolumes" or obj.name in volumes
+        ]
+        later = [] if with_workloads else [o for o in wanted if o.needs_restrictions and o.resource != "services"]
+        return await namespace_restore.create(
+            [obj for obj in wanted if obj not in later],
+            self._cluster.clock,
+            self._cluster.report,
+            self._cluster.client,
+            left_out={obj.body["metadata"]["uid"] for obj in later},
+        )
+
+    async def _start(self) -> list[str]:
+        cluster = self._cluster
+        cluster.report("starting the pods")
+        await self._quota.start_pods(self._progress.jobs)
+        problems = await self._create_missing(with_workloads=True)
+        expected = restore_outcome.expected_counts(self._saved)
+        if (at_backup := pod_quota.progress_in(self._context.stored_objects)) and not at_backup.has_started:
+            expected |= at_backup.ready
+        seconds = 0.0 if self._context.problems else self._context.options.timeout  # a held volume starts no pods
+        wait = partial(restore_outcome.wait, self._saved, expected, seconds, cluster.clock, cluster.report)
+        problems += await wait(cluster.client)
+        changed = await self._changed_again()
+        problems += [f"something has changed {name} again; pause it, and repeat this" for name in changed]
+        await self._quota.remove()
+        return problems

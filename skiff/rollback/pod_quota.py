@@ -1,0 +1,137 @@
+"""Keeps a namespace's pods stopped during a rollback, by a ResourceQuota that also stores the rollback's progress.
+
+Unlike scaling, a quota holds against operators and autoscalers, and leaves the workloads as they are for the backup
+that can undo the rollback. Functions raise CommandError, StatusError or TransportError.
+"""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+import msgspec
+
+from apimachinery import Obj
+from apimachinery.errors import tolerate
+from component_base.suggested_commands import shell_command
+from diagnostics.why.objects import field
+from kubeclient.drain import is_finished
+from kubeclient.rest import MERGE_PATCH
+from skiff.backup import inventory
+from skiff.backup.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
+from skiff.errors import CommandError
+from skiff.node import restrictions
+from skiff.storage import volume_pods
+from skiff.storage.cluster import Cluster
+from skiff.storage.placement import controller_of
+
+PROGRESS, _WAKE_UP = "backup.skiff.dev/rollback", "backup.skiff.dev/restarted"
+_POD_CREATORS = (
+    "/apis/apps/v1/{}/replicasets", "/apis/apps/v1/{}/statefulsets", "/apis/apps/v1/{}/daemonsets",
+    "/apis/batch/v1/{}/jobs", "/api/v1/{}/replicationcontrollers",
+)  # fmt: skip
+
+
+class Progress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    #: The control-plane node that runs the rollback, and the ID of the backup that it goes to.
+    node: str
+    target: str
+    #: The ID of the backup with the state before the rollback. Nothing is changed until that exists.
+    saved: str = ""
+    #: The UIDs of the namespace's PersistentVolumes at that time.
+    volumes: frozenset[str] = frozenset()
+    #: Whether objects and data are back, so that pods may have written since.
+    has_started: bool = False
+    #: What the pods said before they were stopped; see `expected_counts` and `moved_tags`.
+    ready: Mapping[str, int] = {}
+    images: Mapping[str, str] = {}
+    #: The UIDs of the Jobs that are suspended meanwhile. Their deleted pods would otherwise count as failures.
+    jobs: frozenset[str] = frozenset()
+
+
+def progress_in(objects: Sequence[SavedObject]) -> Progress | None:
+    """Returns the progress of the rollback that these objects of a namespace are in, if any."""
+    quota = next((obj for obj in objects if (obj.resource, obj.name) == ("resourcequotas", ROLLBACK_QUOTA)), None)
+    if quota is None:
+        return None
+    try:
+        return msgspec.json.decode(field(quota.body, "metadata.annotations", {}).get(PROGRESS, ""), type=Progress)
+    except (msgspec.MsgspecError, RecursionError):
+        raise CommandError(f"{quota} is damaged or not skiff's; run `{removal_command(quota.namespace)}`") from None
+
+
+def removal_command(namespace: str) -> str:
+    return shell_command("kubectl delete resourcequota -n", namespace, ROLLBACK_QUOTA)
+
+
+def show_jobs_as_before(objects: Sequence[SavedObject], progress: Progress | None) -> None:
+    """Takes a rollback's own change out of these objects, in place."""
+    jobs = progress.jobs if progress and not progress.has_started else ()
+    for obj in objects:
+        if obj.resource == "jobs.batch" and obj.body["metadata"]["uid"] in jobs:
+            obj.body["spec"]["suspend"] = False
+
+
+def is_restartable(pod: Obj) -> bool:
+    """Returns whether a pod is running or waiting, and has a controller that would create it again."""
+    return not is_finished(pod) and controller_of(pod) is not None
+
+
+def _manifest(progress: Progress) -> Obj:
+    metadata = {"name": ROLLBACK_QUOTA, "annotations": {PROGRESS: msgspec.json.encode(progress).decode()}}
+    return {"metadata": metadata, "spec": {"hard": None if progress.has_started else {"pods": "0"}}}
+
+
+class PodQuota:
+    def __init__(self, cluster: Cluster, namespace: str) -> None:
+        self._cluster = cluster
+        self._namespace = namespace
+        self._collection = f"/api/v1/namespaces/{namespace}/resourcequotas"
+        self._path = f"{self._collection}/{ROLLBACK_QUOTA}"
+
+    async def create(self, progress: Progress) -> None:
+        """Fails if another rollback has begun meanwhile."""
+        await self._cluster.client.create(self._collection, _manifest(progress))
+
+    async def write(self, progress: Progress) -> None:
+        """Stores the progress, and denies new pods unless it `has_started`."""
+        cluster = self._cluster
+        await cluster.retry(partial(cluster.client.patch, self._path, _manifest(progress), MERGE_PATCH))
+        if not await restrictions.wait_for_quota(self._path, cluster.client, cluster.clock):
+            raise CommandError(f"resourcequotas/{ROLLBACK_QUOTA}: {restrictions.QUOTA_NOT_ENFORCED}")
+
+    async def stop_pods(self, jobs: frozenset[str]) -> None:
+        """Stops the pods that have a controller gracefully; those with PVCs last, since they are the databases."""
+        await self._suspend(jobs, True)
+
+        async def list_pods(with_claims: bool) -> list[Obj]:
+            pods = filter(is_restartable, await self._cluster.pods(self._namespace))
+            return [pod for pod in pods if with_claims or not inventory.pod_pvc_keys(pod)]
+
+        for with_claims in (False, True):
+            await volume_pods.stop_all(self._cluster, partial(list_pods, with_claims), False, self._cluster.report)
+
+    async def start_pods(self, jobs: frozenset[str]) -> None:
+        """Call this once pods are allowed. Their controllers have been backing off, for up to a quarter of an hour."""
+        await self._suspend(jobs, False)
+        await self._cluster.clock.sleep(1)  # for the caches of the other apiservers
+        for collection in (path.format(f"namespaces/{self._namespace}") for path in _POD_CREATORS):
+            for body in await self._cluster.items(collection):
+                for value in ("true", None) if body["spec"].get("replicas") != 0 else ():
+                    with tolerate(400, 403, 404, 422, 500):  # its webhook may be among the stopped pods
+                        patch = {"metadata": {"annotations": {_WAKE_UP: value}}}
+                        await self._cluster.client.patch(f"{collection}/{body['metadata']['name']}", patch, MERGE_PATCH)
+
+    async def remove(self) -> None:
+        with tolerate(404):
+            await self._cluster.retry(partial(self._cluster.client.delete, self._path))
+
+    async def _suspend(self, jobs: frozenset[str], is_suspended: bool) -> None:
+        cluster, collection = self._cluster, f"/apis/batch/v1/namespaces/{self._namespace}/jobs"
+        for job in await cluster.items(collection):
+            if job["metadata"]["uid"] in jobs:
+                path = f"{collection}/{job['metadata']['name']}"
+                with tolerate(404):
+                    await cluster.client.patch(path, {"spec": {"suspend": is_suspended}}, MERGE_PATCH)
+                for _ in range(50 if is_suspended else 0):  # its controller has to delete the pods itself
+                    if not field(await cluster.find(path), "status.active"):
+                        break
+                    await cluster.clock.sleep(volume_pods.POLL_SECONDS)

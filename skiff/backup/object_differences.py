@@ -1,4 +1,4 @@
-"""Compares an object of a backup with the live one. Pure. Results name fields, but never values, which may be secret."""
+"""Compares an object of a backup with the live one. Pure. It names no values, since they may be secret."""
 
 from collections.abc import Iterator
 from itertools import islice

@@ -77,12 +77,12 @@ async def wait(
         return []
     stable_seconds = STABLE_SECONDS if any(saved.pod_spec for saved in objects) else 0.0
     stable_since = next_report = clock.monotonic()
-    deadline, restarts = stable_since + max(seconds, 2 * stable_seconds), None
+    deadline, restarts = stable_since + max(seconds, 2 * stable_seconds), dict[str, int]()
     while True:
         live = {str(saved): await client.find(saved.path) for saved in objects}
         failing = {str(s): text for s in objects if (text := shortfall(s, expected[str(s)], live[str(s)]))}
         previous, restarts, now = restarts, await _restarts(objects[0].namespace, client), clock.monotonic()
-        if failing or any(restarts.get(uid, count) > count for uid, count in (previous or {}).items()):
+        if failing or any(restarts.get(uid, count) > count for uid, count in previous.items()):
             stable_since = now
         if now >= deadline or (not failing and now - stable_since >= stable_seconds):
             break
@@ -93,7 +93,7 @@ async def wait(
     for saved in objects:
         await _report_changes(saved, live[str(saved)] or {}, report, client)
     hint = shell_command("skiffctl why -n", objects[0].namespace)
-    problems = []
+    problems: list[str] = []
     for name, text in failing.items():
         cause = f"see `{hint}`"
         if (body := live[name]) and len(problems) < MAX_DIAGNOSED:

@@ -37,11 +37,11 @@ def volume(claim: str, record: VolumeRecord | None) -> Obj:
 def test_a_volume_without_a_backup_is_a_note_until_there_is_a_repository(
     schedule: ClusterBackupSchedule | None,
 ) -> None:
-    *unscheduled, finding = backup_coverage.evaluate(
-        [volume("new", VolumeRecord()), volume("nas", None)], [schedule] if schedule else [], DAY
-    )
+    volumes = [volume("new", VolumeRecord()), volume("nas", None) | {"status": {"phase": "Bound"}}]
+    unscheduled = backup_coverage.evaluate(volumes, [schedule] if schedule else [], DAY)
+    [finding] = backup_coverage.evaluate_left_out([], [], volumes, [schedule] if schedule else [])
     assert [note.detail for note in unscheduled] == ([] if schedule else ["not scheduled"])
-    assert finding.detail.endswith("PVC shop/nas")
+    assert finding.detail == "node-1:/data (PVC shop/nas) is not backed up"
     assert finding.is_note == (schedule is None)
 
 

@@ -1,0 +1,112 @@
+"""Which volumes are named as left out, and which copy wins over a backup with exclusions."""
+
+import pytest
+
+from apimachinery import Obj
+from contracts.storage_operations import HostPath, ScheduleSpec
+from skiff.backup import copy_choice, coverage, exclusions, host_paths
+from skiff.backup.copy_choice import Candidate, DoubtfulChoiceError, Goal, Kind
+from tests.unit.skiff.backup.fakes import manifest, saved_volume
+
+USES_CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
+
+
+def pod(source: Obj, annotations: Obj | None = None, node: str = "a", **mount: object) -> Obj:
+    containers = [{"volumeMounts": [{"name": "v", **mount}]}]
+    return {
+        "metadata": {"namespace": "shop", "name": "app", "annotations": annotations},
+        "spec": {"nodeName": node, "initContainers": containers, "volumes": [{"name": "v", **source}]},
+    }
+
+
+def host(path: str, **fields: str) -> Obj:
+    return {"hostPath": {"path": path, **fields}}
+
+
+def claim(annotations: Obj, uid: str = "1") -> Obj:
+    return {"metadata": {"namespace": "shop", "name": "data", "uid": uid, "annotations": annotations}}
+
+
+def volume(source: Obj) -> Obj:
+    spec = {**source, "claimRef": {"namespace": "shop", "name": "data", "uid": "1"}, "capacity": {"storage": "1Gi"}}
+    return {"metadata": {"name": "pv"}, "spec": spec, "status": {"phase": "Bound"}}
+
+
+def schedule(path: str, exclude: bool = False) -> ScheduleSpec:
+    return ScheduleSpec(repository="r", keep=1, hostPaths=(HostPath(node="a", path=path, exclude=exclude),))
+
+
+@pytest.mark.parametrize("path", ["/srv/db", "/etc/pihole", "/var/lib/postgresql", "/library", "/run/media/u/disk"])
+def test_a_directory_is_named_once_until_it_is_included_or_excluded(path: str) -> None:
+    pods = [pod(host(path)), pod(host(f"{path}/"))]
+    [remark] = coverage.unsaved(pods, [], [], [schedule(path[:-1]), schedule(f"{path}/part")])
+    assert f"--include-path a:{path}`" in remark.hint
+    for exclude in (False, True):
+        assert not coverage.unsaved(pods, [], [], [schedule(path, exclude)])
+    assert coverage.unsaved([pod(host(path), node="b")], [], [], [schedule(path)])
+
+
+def test_what_holds_no_data_of_an_application_is_ignored() -> None:
+    paths = "/", "/dev/dri", "/var/run/dbus", "/srv/app.sock", "/etc/localtime", "/var/lib/kubelet/plugins", "/proc"
+    pods = [*(pod(host(path)) for path in paths), pod(host("/srv/x", type="Socket")), pod({"emptyDir": {}})]
+    assert not coverage.unsaved([*pods, pod(host("/srv"), readOnly=True)], [], [], [])
+
+
+def test_other_volumes_are_named_until_their_owner_excludes_them() -> None:
+    nfs = {"nfs": {"server": "nas", "path": "/photos"}}
+    assert "nas:/photos" in coverage.unsaved([pod(nfs)], [], [], [])[0].text
+    assert not coverage.unsaved([pod(nfs, {coverage.EXCLUDE_VOLUMES: "x, v"})], [], [], [])
+    for pods in ([], [pod(USES_CLAIM)] * 2):
+        [remark] = coverage.unsaved(pods, [claim({})], [volume(nfs)], [schedule("/photos")])
+        assert remark.text == "PVC shop/data is not backed up"
+        assert not coverage.unsaved(pods, [claim({exclusions.EXCLUDE: "true"})], [volume(nfs)], [])
+        assert not coverage.unsaved(pods, [], [volume({"local": {"path": "/ssd/db"}})], [schedule("/ssd")])
+
+
+def test_a_directory_is_written_through_its_parents_its_parts_and_local_volumes() -> None:
+    directories = host_paths.included([*schedule("/srv/a").hostPaths, *schedule("/srv/a/cache", True).hostPaths])
+    volumes = coverage.by_claim([volume({"local": {"path": "/srv/a"}})])
+    for writer in (pod(host("/srv")), pod(host("/srv/a/db")), pod(USES_CLAIM)):
+        assert host_paths.written_by(directories, volumes, writer) == {"a:/srv/a"}
+    for other in (pod(host("/srv"), subPath="ab"), pod(host("/srv/a/cache")), pod(host("/srv/a"), readOnly=True)):
+        assert not host_paths.written_by(directories, volumes, other)
+
+
+@pytest.mark.parametrize("paths", ["/data/cache", "a/../..", ".", "*.tmp", "ok,x" + "y" * 1000])
+def test_an_invalid_exclusion_excludes_nothing(paths: str) -> None:
+    claims = [claim({exclusions.EXCLUDE_PATHS: paths})]
+    assert not coverage.excluded_by_volume(claims, [volume({})])
+    assert "nothing of PVC shop/data is excluded" in str(coverage.ignored_annotations([], claims)[0])
+
+
+def test_a_pvc_cannot_exclude_a_volume_that_it_only_names() -> None:
+    other = claim({exclusions.EXCLUDE: "true"}, uid="2") | {"spec": {"volumeName": "pv"}}
+    assert not coverage.excluded_by_volume([other], [volume({})])
+
+
+def test_other_tools_annotations_get_a_hint_until_they_have_their_equivalent() -> None:
+    hook, skip = {"pre.hook.backup.velero.io/command": "true"}, {"k8up.io/backup": "false"}
+    hints = [remark.hint for remark in coverage.ignored_annotations([pod(USES_CLAIM, hook)] * 2, [claim(skip)])]
+    assert [hint.split()[5] for hint in hints] == [exclusions.EXCLUDE, "backup.skiff.dev/pre-hook"]
+    pods = [pod(USES_CLAIM, hook | {"backup.skiff.dev/pre-hook": "true"})]
+    assert not coverage.ignored_annotations(pods, [claim(skip | {exclusions.EXCLUDE: "true"})])
+
+
+def test_a_backup_with_exclusions_does_not_displace_the_replica_unasked() -> None:
+    def choose(time: float, goal: Goal) -> Candidate:
+        backups = copy_choice.in_backups([manifest(1, saved_volume(excluded=("photos",)), time=time)], {"pvc-1": ""})
+        return copy_choice.choose([replica, *backups], ("pvc-1",), goal).chosen
+
+    replica = Candidate(kind=Kind.REPLICA, name="replica.0.1", volumes=("pvc-1",), node="b", time=1)
+    assert choose(300, Goal.CONTINUE) == replica
+    for time, goal in ((10**6, Goal.CONTINUE), (300, Goal.OVERWRITE)):
+        with pytest.raises(DoubtfulChoiceError):
+            choose(time, goal)
+
+
+def test_the_state_before_a_rollback_is_only_taken_on_request() -> None:
+    backups = [manifest(1, saved_volume()), manifest(2, saved_volume(), namespace="shop")]
+    candidates = copy_choice.in_backups(backups, {"pvc-1": ""})
+    assert copy_choice.choose_backup(backups).id == "bbbb1"
+    assert copy_choice.choose(candidates, ("pvc-1",), Goal.CONTINUE).chosen.name == "bbbb1"
+    assert copy_choice.choose(candidates, ("pvc-1",), Goal.OVERWRITE, "bbbb2").chosen.name == "bbbb2"

@@ -159,7 +159,7 @@ def _stop_if_needed(copy: SavedObject, original: Original, result: CopyPlan) -> 
     if not reasons:
         return SavedObject(copy.resource, copy.body, tuple(dependents))
     stop = stop_patch(copy)
-    result.stopped.append(Stopped(copy, list(dict.fromkeys(reasons)), stop, _inverse(stop, copy.body)))
+    result.stopped.append(Stopped(copy, list(dict.fromkeys(reasons)), stop, start_patch(copy)))
     # Only the history stays. A suspended Job would block the next runs of its CronJob.
     history = [saved for saved in dependents if saved.resource in (_REVISIONS, "replicasets.apps")]
     for saved in history:
@@ -204,6 +204,11 @@ def stop_patch(saved: SavedObject) -> Obj:
                 patch["metadata"] = {"annotations": {_SOURCE_RANGES: None}}
             return patch
     return {"spec": {"replicas": 0}}
+
+
+def start_patch(saved: SavedObject) -> Obj:
+    """Returns the merge patch that undoes `stop_patch`, given the object from before that."""
+    return _inverse(stop_patch(saved), saved.body)
 
 
 def _inverse(patch: Obj, before: Obj) -> Obj:

@@ -78,7 +78,7 @@ async def _compare_with_cluster(context: RestoreContext, client: RestClient) -> 
     """Adapts the saved objects to this cluster, and reports those that exist with another content."""
     options = context.options
     if not options.claim:
-        context.objects, problems = await served_versions.convert(context.objects, client)
+        context.objects, problems = await served_versions.convert(context.objects, context.report, client)
         context.problems += [] if options.new_name else problems  # a copy leaves out custom resources
     if options.new_name:
         return

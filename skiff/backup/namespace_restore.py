@@ -33,6 +33,8 @@ from skiff.node.config.settings import ClusterSettings
 RETRY_DELAYS = 0.0, 0.5, 1.0, 2.0, 4.0
 #: Marks a workload whose progress is still to be restored. Such a Job is suspended meanwhile.
 PROGRESS_PENDING = "backup.skiff.dev/progress-pending"
+#: The apiserver derives it from the User-Agent of skiff's commands.
+FIELD_MANAGER = "skiff"
 #: How long one workload waits for its pods of earlier revisions, and for its controller.
 READY_SECONDS, CONTROLLER_SECONDS = 120.0, 10.0
 
@@ -182,6 +184,8 @@ async def create(
                 if saved.dependents and await client.find(saved.path) is None:
                     incomplete += await _create_dependents(saved, attempt == len(RETRY_DELAYS), clock, report, client)
                 current = await _ensure(saved, report, client, keeps_managers=not is_copy)
+                if saved.namespace and current["metadata"].get("deletionTimestamp"):
+                    raise CommandError("it is being deleted; run this again when it is gone")
                 await _finish_workload(saved, current, clock, client)
                 if not accept_labels:
                     _check_labels(saved, current)
@@ -203,8 +207,11 @@ async def create(
         if OWNERS_PENDING in (live[saved.path]["metadata"].get("annotations") or {}):
             references = saved.body["metadata"].get("ownerReferences") or ()
             may_follow = bool(errors) or any(owner["uid"] in left_out for owner in references)
-            for owner in await _reconnect_owners(saved, uids, discovery, may_follow, client):
-                report(f"warning: {saved} is no longer owned by {owner!r}, which is not part of this restore")
+            try:
+                for owner in await _reconnect_owners(saved, uids, discovery, may_follow, client):
+                    report(f"warning: {saved} is no longer owned by {owner!r}, which is not part of this restore")
+            except StatusError as error:
+                incomplete.append(f"{saved} did not get its owners back: {error}")
     problems = [*errors.values(), *dict.fromkeys(incomplete)]
     if held_back := len(objects) - len(live) - len(errors):
         problems.append(
@@ -350,7 +357,14 @@ async def _ensure(
         await client.patch(saved.path, {**missing, "metadata": metadata}, MERGE_PATCH)
     else:
         _check_same_volume(saved, live)
+        is_interrupted = _is_written_by_skiff(live) and not _is_written_by_skiff(saved.body)
+        if keeps_managers and saved.namespace and is_interrupted and not object_differences.describe(saved, live):
+            await restore_field_managers(saved, client)
     return live
+
+
+def _is_written_by_skiff(body: Obj) -> bool:
+    return any(entry.get("manager") == FIELD_MANAGER for entry in body["metadata"].get("managedFields") or ())
 
 
 async def _create(saved: SavedObject, body: Obj, report: Callable[[str], None], client: RestClient) -> Obj:

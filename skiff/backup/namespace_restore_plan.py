@@ -126,7 +126,8 @@ class SavedObject:
         return SavedObject(self.resource, msgspec.json.decode(msgspec.json.encode(self.body)), self.dependents)
 
     def __str__(self) -> str:
-        return f"{self.resource}/{self.name}"
+        """RESOURCE/NAME. The name of a Role can have control characters, but no percent sign."""
+        return f"{self.resource}/{self.name if self.name.isprintable() else path_segment(self.name)}"
 
 
 def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:

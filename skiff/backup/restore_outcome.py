@@ -5,10 +5,11 @@ from collections.abc import Callable, Mapping, Sequence
 from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
+from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from diagnostics.client import Reader
-from diagnostics.why import diagnose
+from diagnostics.why.collector import diagnose
 from diagnostics.why.objects import field
 from diagnostics.why.text import join
 from kubeclient.rest import MERGE_PATCH, RestClient
@@ -98,7 +99,7 @@ async def wait(
         cause = f"see `{hint}`"
         if (body := live[name]) and len(problems) < MAX_DIAGNOSED:
             diagnosis = await diagnose(Reader(client), body, clock.now(), probe=False)
-            cause = f"{diagnosis.summary}; {cause}" if diagnosis.findings else cause
+            cause = f"{escape_control_chars(diagnosis.summary)}; {cause}" if diagnosis.findings else cause
         problems.append(f"{name} worked at the time of the backup, but {text}: {cause}")
     if not failing and now - stable_since < stable_seconds:
         problems.append(f"the pods have not stayed ready for {stable_seconds:g}s; see `{hint}`")

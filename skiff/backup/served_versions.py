@@ -4,9 +4,10 @@ It does what the apiserver does on a read; see "Versions in CustomResourceDefini
 """
 
 import base64
+import copy
 import ssl
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import httpx
 
@@ -19,21 +20,46 @@ from skiff.backup.namespace_restore_plan import CRDS, SavedObject
 WEBHOOK_SECONDS = 30.0
 
 
-async def convert(objects: Sequence[SavedObject], client: RestClient) -> tuple[list[SavedObject], list[str]]:
-    """Returns the objects in the same order, and a problem for each resource that has kept its version."""
+async def convert(
+    objects: Sequence[SavedObject], report: Callable[[str], None], client: RestClient
+) -> tuple[list[SavedObject], list[str]]:
+    """Returns the objects in the same order, and a problem for each resource of which any has kept its version."""
     definitions = {crd.name: await client.find(crd.path) or crd.body for crd in objects if crd.resource == CRDS}
     converted, problems = [], dict[str, str]()
     for saved in objects:
         try:
-            if saved.resource in definitions and saved.resource not in problems:
-                saved = SavedObject(saved.resource, await _convert(saved.body, definitions[saved.resource], client))
+            if definition := definitions.get(saved.resource):
+                saved = SavedObject(saved.resource, await _convert(saved.body, definition, client))
+                _apply_schema(saved, definition, report)
         except (StatusError, httpx.HTTPError, OSError, ValueError) as error:
             problems[saved.resource] = (
                 f"{saved} is saved as {saved.body['apiVersion']}, which is not served, and cannot be converted: "
                 f"{error}; serve that version or start its conversion webhook, and run this again"
             )
+            if isinstance(error, httpx.TimeoutException):  # each of the others would take as long
+                del definitions[saved.resource]
         converted.append(saved)
     return converted, list(problems.values())
+
+
+def _apply_schema(saved: SavedObject, definition: Obj, report: Callable[[str], None]) -> None:
+    """Adds the defaults that the CRD has got since the object was written, and names a field that it has lost."""
+    schemas = {entry["name"]: field(entry, "schema.openAPIV3Schema", {}) for entry in definition["spec"]["versions"]}
+    schema = schemas[saved.body["apiVersion"].partition("/")[2]]
+    _add_defaults(saved.body, schema)
+    if unknown := _unknown_field(saved.body.get("spec"), field(schema, "properties.spec", {})):
+        report(f"warning: {saved} loses its field {unknown!r:.100}, which its CRD no longer has")
+
+
+def _add_defaults(value: object, schema: object) -> None:
+    if isinstance(value, list) and schema:
+        for item in value:
+            _add_defaults(item, field(schema, "items"))
+    elif isinstance(value, dict) and schema:
+        known = field(schema, "properties", {})
+        value |= {key: copy.deepcopy(known[key]["default"]) for key in known.keys() - value if "default" in known[key]}
+        for key, item in value.items():
+            _add_defaults(item, known.get(key) or field(schema, "additionalProperties"))
 
 
 async def _convert(body: Obj, definition: Obj, client: RestClient) -> Obj:

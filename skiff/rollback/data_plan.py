@@ -70,6 +70,8 @@ class Planner:
             source, present = saved.get(name), bound.get(live[name]["metadata"]["uid"]) if name in live else None
             if value_at(live.get(name), "metadata.deletionTimestamp"):
                 result.obstacles.append(f"PVC {label} is being deleted, and would be gone once its pods stop")
+            if {owner["kind"] for owner in value_at(live.get(name), "metadata.ownerReferences", ())} == {"Pod"}:
+                result.obstacles.append(f"PVC {label} would be deleted with its pod; remove its ownerReferences")
             if source is None:
                 if present and label not in self.skipped:
                     result.to_save[present["metadata"]["name"]] = excluded.get(present["metadata"]["name"], ())

@@ -7,12 +7,16 @@ from enum import StrEnum
 
 from apimachinery import Obj
 from apimachinery.patch import merge_patch
+from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from diagnostics.why.objects import field
 from skiff.backup import object_differences, workload_state
+from skiff.backup.copy_hazards import has_own_load_balancer_ip
 from skiff.backup.copy_ownership import helm_release
 from skiff.backup.namespace_copy import stop_patch
+from skiff.backup.namespace_restore import FIELD_MANAGER, PROGRESS_PENDING
 from skiff.backup.namespace_restore_plan import CLAIMS, INGRESSES, SavedObject, manifest_for_restore, select
 from skiff.backup.object_differences import ASSIGNED_FIELDS, VOLATILE_ANNOTATIONS
+from skiff.backup.restore_outcome import load_balancer_ips
 
 JOBS = "jobs.batch"
 #: By the label or annotation that it puts on its objects.
@@ -57,18 +61,53 @@ def plan(
 ) -> list[Step]:
     """Returns the steps in their order. `saved` is from `select`, and `live` has all objects in the namespace."""
     wanted = {str(obj): obj for obj in saved if obj.namespace}
-    present = {str(obj): obj for obj in live}
+    selected = select(live, saved[0].name)  # with their dependents
+    present = {str(obj): obj for obj in (*live, *selected)}
     steps = list(filter(None, (_step_for_saved(obj, present.get(key)) for key, obj in wanted.items())))
     releases = set(map(helm_release, saved)) - {""}
-    for obj in select(live, saved[0].name):
+    for obj in selected:
         if str(obj) not in wanted:
             steps.append(_step_for_newer(obj, releases, uses_restored_data))
     changed = {step.live["metadata"]["uid"] for step in steps if step.live and step.action != Action.KEEP}
+    # A run keeps its template when its CronJob is reverted, as by `helm rollback` or an interrupted rollback.
+    other_runs = {str(run) for obj in selected if str(obj) in wanted for run in _other_versions(wanted[str(obj)], obj)}
     for job in (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body)):
-        if any(owner["uid"] in changed for owner in field(job.body, "metadata.ownerReferences", ())):
+        owners = {owner["uid"] for owner in field(job.body, "metadata.ownerReferences", ()) if owner.get("controller")}
+        if owners & changed or str(job) in other_runs:
             steps.append(Step(Action.DELETE, job, "it is a run of the newer version", job.body))
     # An operator would undo the change of a workload whose custom resource is still the newer one.
     return sorted(steps, key=lambda step: (step.action == Action.DELETE, step.subject.pod_spec is not None))
+
+
+def _other_versions(saved: SavedObject, owner: SavedObject) -> list[SavedObject]:
+    """Returns the ReplicaSets and Jobs of `owner` that would create other pods than the template of `saved`."""
+    creators = [obj for obj in owner.dependents if obj.resource == JOBS or field(obj.body, "spec.replicas")]
+    return [obj for obj in creators if obj.pod_spec != saved.pod_spec]
+
+
+def needs_saved_progress(saved: SavedObject) -> bool:
+    """Returns whether a workload's spec alone would not bring back what ran. It is then created again."""
+    if saved.resource == "deployments.apps":
+        return bool(_other_versions(saved, saved) or saved.body["spec"].get("paused"))
+    return saved.resource == JOBS or any(dependent.resource == "pods" for dependent in saved.dependents)
+
+
+def _other_progress(saved: SavedObject, live: SavedObject) -> str:
+    """Returns why a workload with its saved content has to be reverted anyway, or ""."""
+    if saved.resource == JOBS:
+        has_advanced = workload_state.progress(JOBS, saved.body) != workload_state.progress(JOBS, live.body)
+        return "it repeats the work that it has done since" if has_advanced else ""
+    if needs_saved_progress(saved):
+        return "its rollout returns to where it was"
+    # After `kubectl rollout undo`, the newer pods stay for as long as the older ones reject the data.
+    is_stuck = saved.resource == "deployments.apps" and any(
+        obj.body["spec"]["replicas"] and _revision(obj) != _revision(live) for obj in live.dependents
+    )
+    return "it still has pods of another revision" if is_stuck else ""
+
+
+def _revision(obj: SavedObject) -> str | None:
+    return field(obj.body, "metadata.annotations", {}).get("deployment.kubernetes.io/revision")
 
 
 def _step_for_saved(saved: SavedObject, live: SavedObject | None) -> Step | None:
@@ -76,7 +115,7 @@ def _step_for_saved(saved: SavedObject, live: SavedObject | None) -> Step | None
         if is_protected(saved):
             return Step(Action.KEEP, saved, "it stays deleted, since restrictions and permissions are not rolled back")
         return Step(Action.CREATE, saved)
-    fields = object_differences.describe(saved, live.body)
+    fields = object_differences.describe(saved, live.body) or _other_progress(saved, live)
     if workload_state.is_finished(live.resource, live.body):
         return Step(Action.REVERT, saved, "it had not finished at the backup, and runs again", live.body)
     if not fields:
@@ -108,6 +147,33 @@ def _step_for_newer(live: SavedObject, releases: set[str], uses_restored_data: C
     )
 
 
+def is_upgraded_again(steps: Sequence[Step]) -> bool:
+    """Returns whether these steps, planned after a rollback's objects went back, show that they have moved on."""
+    return any(
+        step.action == Action.REVERT and step.live and object_differences.describe(step.subject, step.live)
+        for step in steps
+        if PROGRESS_PENDING not in field(step.live, "metadata.annotations", {})
+        if step.reason != "spec.replicas"  # as by an autoscaler
+    )
+
+
+def managers_after_stop(workload: SavedObject) -> list[Obj]:
+    """Returns managedFields in which the server-side appliers own what `stop_patch` sets.
+
+    Their next apply, such as that of Helm 4, then starts the workload. Otherwise it would conflict or do nothing.
+    """
+
+    def field_set(patch: Obj) -> Obj:
+        return {f"f:{key}": field_set(value) if key in ("spec", "template") else {} for key, value in patch.items()}
+
+    owned = {"fieldsV1": field_set(stop_patch(workload))}
+    return [
+        merge_patch.apply(entry, owned) if entry["operation"] == "Apply" and "subresource" not in entry else entry
+        for entry in field(workload.body, "metadata.managedFields", ())
+        if entry.get("manager") != FIELD_MANAGER or entry["operation"] == "Apply"
+    ]
+
+
 def is_undone(step: Step, live: Obj | None) -> bool:
     """Returns whether a workload would run what a step has reverted or stopped, given its `live` state afterwards."""
     if live is None or step.live is None or step.subject.pod_spec is None:
@@ -128,6 +194,8 @@ def reverted(saved: SavedObject, live: Obj) -> Obj:
         body["status"] = live["status"]
     if saved.resource == "services" and "None" not in (body["spec"].get("clusterIP"), live["spec"].get("clusterIP")):
         body["spec"] = {key: value for key, value in body["spec"].items() if key not in ASSIGNED_FIELDS}
+    if saved.resource == "services" and has_own_load_balancer_ip(saved.body) and not load_balancer_ips(live):
+        annotations[PREFERRED_IPS_ANNOTATION] = ",".join(load_balancer_ips(saved.body))
     return body
 
 

@@ -10,16 +10,17 @@ from apimachinery.errors import StatusError, tolerate
 from diagnostics.why.objects import field
 from kubeclient.discovery import discover_resources
 from kubeclient.rest import MERGE_PATCH
-from skiff.backup import namespace_restore, workload_state
+from skiff.backup import cluster_dependencies, namespace_restore, object_differences, workload_state
 from skiff.backup.copy_ownership import helm_release
 from skiff.backup.namespace_copy import stop_patch
-from skiff.backup.namespace_restore_plan import SavedObject, manifest_for_restore
+from skiff.backup.namespace_restore_plan import CLAIMS, SCALED, VOLUMES, SavedObject, manifest_for_restore
 from skiff.errors import CommandError
 from skiff.manifests import inventory
 from skiff.manifests.files import ManifestError
 from skiff.rollback import object_plan
 from skiff.rollback.object_plan import JOBS, Action, Step
 from skiff.storage.cluster import Cluster
+from skiff.storage.placement import controller_of
 
 WAIT_SECONDS, POLL_SECONDS = 120.0, 0.2
 _DRY_RUN = {"dryRun": "All"}
@@ -61,10 +62,25 @@ async def managers(cluster: Cluster, steps: Sequence[Step]) -> list[str]:
     return list(dict.fromkeys(lines))
 
 
+async def describe_cluster_scoped(
+    cluster: Cluster, saved: Sequence[SavedObject], stored: Sequence[SavedObject]
+) -> list[str]:
+    """Returns the plan's lines for the cluster-scoped objects of the applications that are missing or differ."""
+    lines, created = [], {str(obj) for obj in saved[1:] if not obj.namespace and obj.resource != VOLUMES}
+    names = created | set(map(str, cluster_dependencies.others(saved, stored, saved[0].name)))
+    for obj in (obj for obj in stored if not obj.namespace and str(obj) in names):
+        live = await cluster.find(obj.path)
+        if live is None and str(obj) in created:
+            lines.append(f"{Action.CREATE} {obj}, for the whole cluster")
+        elif change := object_differences.describe(obj, live) if live else "deleted":
+            lines.append(f"{Action.KEEP} {obj}: cluster-scoped objects are not rolled back ({change})")
+    return lines
+
+
 async def needs_replacement(cluster: Cluster, step: Step) -> bool:
     """Tries a REVERT as a dry run. Returns whether the object has to be created again, and fails if that would."""
     saved, client = step.subject, cluster.client
-    if (live := await cluster.find(saved.path)) is None:
+    if (live := await cluster.find(saved.path)) is None or object_plan.needs_saved_progress(saved):
         return True
     try:
         await client.replace(saved.path, object_plan.reverted(saved, live), _DRY_RUN)
@@ -78,15 +94,36 @@ async def needs_replacement(cluster: Cluster, step: Step) -> bool:
 async def rejections(cluster: Cluster, steps: Sequence[Step]) -> list[str]:
     """Returns why the apiserver would reject each of these steps, as far as a dry run can tell."""
     errors = []
-    for step in (step for step in steps if step.action == Action.REVERT):
-        saved = step.subject
+    for step in steps:
         try:
-            if await cluster.retry(partial(needs_replacement, cluster, step), 409) and saved.resource != "services":
-                with tolerate(403, 409):  # it counts twice for a quota, and its name is taken
-                    await cluster.client.create(saved.collection, manifest_for_restore(saved), _DRY_RUN)
+            await cluster.retry(partial(_try, cluster, step), 409)
         except StatusError as error:
-            errors.append(f"{saved} cannot be reverted: {error.message}")
+            errors.append(f"cannot {step.action} {step.subject}: {error.message}")
+            if error.code >= 500:  # each further one would be retried as long
+                return [*errors, "if that webhook runs in this namespace, set its failurePolicy to Ignore meanwhile"]
     return errors
+
+
+async def _try(cluster: Cluster, step: Step) -> None:
+    subject, client = step.subject, cluster.client
+    is_replaced = step.action == Action.REVERT and await needs_replacement(cluster, step)
+    with tolerate(404):
+        if step.action == Action.STOP:
+            await client.patch(subject.path, stop_patch(subject), MERGE_PATCH, _DRY_RUN)
+        if is_replaced or step.action == Action.DELETE:
+            await client.delete(subject.path, {"dryRun": ["All"]})
+    if (is_replaced or step.action == Action.CREATE) and subject.resource != "services":
+        # It counts twice for a quota, or meets the rollback's own; and a webhook runs again when a workload is created.
+        is_counted = is_replaced or subject.resource == "pods" or helm_release(subject)
+        with tolerate(404, 409, *([403] if is_counted else []), *([500] if subject.needs_restrictions else [])):
+            await client.create(subject.collection, manifest_for_restore(subject), _DRY_RUN)
+
+
+def being_deleted(saved: Sequence[SavedObject], live: Sequence[SavedObject]) -> list[str]:
+    """Names the saved objects that would vanish after the rollback. PVCs are left to `data_plan`."""
+    needed = {str(obj) for obj in saved if obj.resource != CLAIMS and not object_plan.is_protected(obj)}
+    ending = (obj for obj in live if str(obj) in needed and field(obj.body, "metadata.deletionTimestamp"))
+    return [f"{obj} is being deleted; run this again when it is gone" for obj in ending]
 
 
 async def apply(cluster: Cluster, step: Step) -> None:
@@ -102,6 +139,8 @@ async def apply(cluster: Cluster, step: Step) -> None:
             with tolerate(404):
                 await cluster.retry(partial(cluster.client.patch, subject.path, stop_patch(subject), MERGE_PATCH))
                 await _scale_down_revisions(cluster, step)
+                metadata = {"managedFields": object_plan.managers_after_stop(subject)}
+                await cluster.client.patch(subject.path, {"metadata": metadata}, MERGE_PATCH)
     except StatusError as error:
         raise CommandError(f"cannot {step.action} {subject}: {error.message}") from error
 
@@ -109,7 +148,7 @@ async def apply(cluster: Cluster, step: Step) -> None:
 async def _revert(cluster: Cluster, step: Step) -> None:
     saved, client = step.subject, cluster.client
     if await needs_replacement(cluster, step):
-        await _delete(cluster, step)
+        await _delete_with_revisions(cluster, step)
         return
     await client.replace(saved.path, object_plan.reverted(saved, await client.get(saved.path)))
     await namespace_restore.restore_field_managers(saved, client)
@@ -118,7 +157,7 @@ async def _revert(cluster: Cluster, step: Step) -> None:
 async def settle(cluster: Cluster, objects: Sequence[SavedObject]) -> None:
     """Waits until the controllers have seen the workloads, since they would otherwise start the newer version."""
     for saved in objects:
-        if saved.resource in ("deployments.apps", "statefulsets.apps", "daemonsets.apps", "replicasets.apps"):
+        if saved.resource in (*SCALED, "daemonsets.apps"):
             await _wait(cluster, partial(_is_observed, cluster, saved), f"no controller takes up {saved}")
         if saved.resource == "statefulsets.apps" and (live := await cluster.find(saved.path)):
             # Pods below a partition, and all of them without `rollingUpdate`, are created from the current revision.
@@ -134,18 +173,38 @@ async def _is_observed(cluster: Cluster, saved: SavedObject) -> bool:
 
 async def _scale_down_revisions(cluster: Cluster, step: Step) -> None:
     """A rolling update would start the pods of the newer ReplicaSet, and keep them until the older ones are ready."""
-    deployment, uid = step.subject, field(step.live, "metadata.uid")
+    deployment = step.subject
     if deployment.resource != "deployments.apps":
         return
     await cluster.retry(partial(cluster.client.patch, deployment.path, stop_patch(deployment), MERGE_PATCH))
 
     async def is_scaled_down() -> bool:
         is_observed = await _is_observed(cluster, deployment)
-        revisions = await cluster.items(f"/apis/apps/v1/namespaces/{deployment.namespace}/replicasets")
-        owners = (field(body, "metadata.ownerReferences", ()) for body in revisions if body["spec"]["replicas"])
-        return is_observed and all(owner["uid"] != uid for references in owners for owner in references)
+        return is_observed and not any(obj.body["spec"]["replicas"] for obj in await _revisions(cluster, step))
 
     await _wait(cluster, is_scaled_down, f"{deployment} is not scaled down")
+
+
+async def _revisions(cluster: Cluster, step: Step) -> list[SavedObject]:
+    """Returns the ReplicaSets or ControllerRevisions of a step's live object."""
+    plural = "replicasets" if step.subject.resource == "deployments.apps" else "controllerrevisions"
+    return [
+        SavedObject(f"{plural}.apps", {"apiVersion": "apps/v1"} | body)
+        for body in await cluster.items(f"/apis/apps/v1/namespaces/{step.subject.namespace}/{plural}")
+        if field(controller_of(body), "uid") == field(step.live, "metadata.uid")
+    ]
+
+
+async def _delete_with_revisions(cluster: Cluster, step: Step) -> None:
+    """Makes room for an object and its saved revisions."""
+    is_deployment = step.subject.resource == "deployments.apps"
+    if is_deployment:  # so that it creates no new ReplicaSet
+        await cluster.client.patch(step.subject.path, {"spec": {"paused": True}}, MERGE_PATCH)
+        await settle(cluster, [step.subject])
+    revisions = [Step(Action.DELETE, obj, live=obj.body) for obj in await _revisions(cluster, step)]
+    # ReplicaSets that an interruption left behind would take the place of the saved ones, but without replicas.
+    for each in [*revisions, step] if is_deployment else [step, *revisions]:
+        await _delete(cluster, each)
 
 
 async def _delete(cluster: Cluster, step: Step) -> None:

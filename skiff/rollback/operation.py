@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
+import msgspec
 from msgspec.structs import replace
 
 from apimachinery import timestamps
@@ -18,6 +19,7 @@ from contracts.volumes import VOLUMES
 from diagnostics.why.objects import field
 from skiff.backup import host_paths, manifests, namespace_restore, restore_outcome, served_versions, workload_state
 from skiff.backup.catalog import Consistency
+from skiff.backup.namespace_copy import start_patch, stop_patch
 from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.backup.repository import Backups
 from skiff.backup.restore_context import RestoreContext
@@ -54,6 +56,14 @@ class Request:
         return shell_command("skiff rollback -n", options.namespace, f"--snapshot={backup}", *flags)
 
 
+def _how_to_start(step: Step) -> str:
+    stopped = step.subject
+    if step.action != Action.STOP or start_patch(stopped) == stop_patch(stopped):
+        return ""
+    patch = msgspec.json.encode(start_patch(stopped)).decode()
+    return f"; `{shell_command('kubectl patch -n', stopped.namespace, stopped, '--type=merge', '-p', patch)}` starts it"
+
+
 class Rollback:
     """Call `plan` first. Methods raise CommandError, OSError, StatusError or TransportError."""
 
@@ -76,15 +86,14 @@ class Rollback:
     async def plan(self) -> "Rollback":
         """Fills in `lines` and `obstacles`. Changes nothing."""
         cluster, stored = self._cluster, self._context.stored_objects
+        pod_quota.show_jobs_as_before(stored, pod_quota.progress_in(stored))
+        selected = namespace_restore.select([obj.copy() for obj in stored], self._namespace)  # they are edited below
         if field(await cluster.find(f"/api/v1/namespaces/{self._namespace}"), "status.phase") != "Active":
             command = shell_command("skiff restore -n", self._namespace)
             raise CommandError(f"namespace {self._namespace} is gone or being deleted; `{command}` brings it back")
-        pod_quota.show_jobs_as_before(stored, pod_quota.progress_in(stored))
-        selected = namespace_restore.select([obj.copy() for obj in stored], self._namespace)  # they are edited below
-        self._saved, self.obstacles = await served_versions.convert(selected, cluster.client)
+        self._saved, self.obstacles = await served_versions.convert(selected, self.lines.append, cluster.client)
         live = await objects.read_live(cluster, self._namespace, self._saved)
         await self._read_progress(live)
-        object_plan.pin_images(self._saved, self._progress.images)
         self._data = data_plan.Planner(
             manifest=self._manifest,
             stored=stored,
@@ -96,6 +105,10 @@ class Rollback:
         ).plan()
         if self._progress.has_started:
             self.lines.append("finish the interrupted rollback, whose objects and data are back: start its pods")
+            self.lines.append(
+                "keep what they have written since; to restore the data once more, repeat this afterwards"
+            )
+            self.obstacles += await self._unsaved(self._progress.saved, is_fresh=False)
             return self
         steps = object_plan.plan(self._saved, live, self._data.is_used_by)
         saved = self._progress.saved
@@ -104,10 +117,12 @@ class Rollback:
             f"keep the state that backup {saved} has saved" if saved else "save its present state in the repository",
             *self._data.lines,
             *await self._check_directories(),
+            *await objects.describe_cluster_scoped(cluster, self._saved, stored),
             *map(str, steps),
             *(f"run {image} instead of {tag}, which may be newer now" for tag, image in self._progress.images.items()),
             "start its pods",
         ]
+        self.obstacles += objects.being_deleted(self._saved, live)
         await self._check(steps)
         return self
 
@@ -131,9 +146,20 @@ class Rollback:
             jobs=frozenset(job.body["metadata"]["uid"] for job in running if not job.body["spec"].get("suspend")),
         )
         if earlier and earlier.target == target:
-            self._progress = replace(earlier, node=own)
+            object_plan.pin_images(self._saved, earlier.images)
+            # One that was interrupted while it waited for its pods may have been left so for weeks.
+            if earlier.has_started and object_plan.is_upgraded_again(
+                object_plan.plan(self._saved, live, lambda _: False)
+            ):
+                self._progress = replace(self._progress, images={**earlier.images, **self._progress.images})
+                self.lines.append(
+                    f"begin anew, since objects have changed after the rollback that saved {earlier.saved}"
+                )
+            else:
+                self._progress = replace(earlier, node=own)
         elif earlier and not earlier.has_started:  # no pod has written since it saved the state
             self._progress = replace(self._progress, saved=earlier.saved, volumes=earlier.volumes, ready=earlier.ready)
+        object_plan.pin_images(self._saved, self._progress.images)
 
     async def _check_directories(self) -> list[str]:
         lines = []
@@ -191,13 +217,19 @@ class Rollback:
             await self._quota.write(self._progress)
             await self._quota.stop_pods(self._progress.jobs)
             if not self._progress.saved:
+                # Again, since a webhook may have stopped with the pods.
+                if rejected := await objects.rejections(self._cluster, await self._steps()):
+                    raise CommandError("\n  ".join(rejected))
                 volumes = (v.uid for v in await self._cluster.volumes() if v.claim.namespace == self._namespace)
                 await self._record(volumes=frozenset(volumes), saved=await self._save())
         except FAILURES as error:
             if self._progress.saved:
                 raise
-            await self._quota.remove()
-            await self._quota.start_pods(self._progress.jobs)
+            try:
+                await self._quota.suspend(self._progress.jobs, False)
+            finally:
+                await self._quota.remove()
+                await self._quota.start_pods()
             raise CommandError(f"nothing was changed, and the pods start again: {describe_failure(error)}") from error
 
     async def _record(self, **changes: object) -> None:
@@ -283,17 +315,22 @@ class Rollback:
                 break
             for step in steps:
                 await objects.apply(self._cluster, step)
-                self._cluster.report(f"{step.action} {step.subject}")
+                self._cluster.report(f"{step.action} {step.subject}{_how_to_start(step)}")
                 self._applied.append(step)
                 done.add(field(step.live, "metadata.uid"))
         else:
             raise CommandError(f"something keeps creating objects, such as {steps[0].subject}; pause it")
-        await objects.settle(self._cluster, self._saved)
+        await objects.settle(
+            self._cluster, [*self._saved, *(s.subject for s in self._applied if s.action == Action.STOP)]
+        )
         if changed := await self._changed_again():
             raise CommandError(f"something has changed {changed[0]} again; pause its operator or sync")
         if failed := await self._create_missing(with_workloads=False):
             raise CommandError("\n  ".join(failed))
-        await self._record(has_started=True, jobs=self._progress.jobs - done)
+        if pods := list(filter(pod_quota.is_restartable, await self._cluster.pods(self._namespace))):
+            raise CommandError(f"pod {pods[0]['metadata']['name']} got past the quota, and may have changed the data")
+        await self._quota.suspend(self._progress.jobs - done, False)
+        await self._record(has_started=True)
 
     async def _changed_again(self) -> list[str]:
         """Names the objects whose steps an operator, a sync or a person has undone."""
@@ -328,7 +365,7 @@ class Rollback:
     async def _start(self) -> list[str]:
         cluster = self._cluster
         cluster.report("starting the pods")
-        await self._quota.start_pods(self._progress.jobs)
+        await self._quota.start_pods()
         problems = await self._create_missing(with_workloads=True)
         expected = restore_outcome.expected_counts(self._saved)
         if (at_backup := pod_quota.progress_in(self._context.stored_objects)) and not at_backup.has_started:

@@ -24,6 +24,8 @@ from skiff.storage.cluster import Cluster
 from skiff.storage.placement import controller_of
 
 PROGRESS, _WAKE_UP = "backup.skiff.dev/rollback", "backup.skiff.dev/restarted"
+#: How long the other apiservers get to see a change of the quota.
+CACHE_SECONDS = 1.0
 _POD_CREATORS = (
     "/apis/apps/v1/{}/replicasets", "/apis/apps/v1/{}/statefulsets", "/apis/apps/v1/{}/daemonsets",
     "/apis/batch/v1/{}/jobs", "/api/v1/{}/replicationcontrollers",
@@ -100,7 +102,7 @@ class PodQuota:
 
     async def stop_pods(self, jobs: frozenset[str]) -> None:
         """Stops the pods that have a controller gracefully; those with PVCs last, since they are the databases."""
-        await self._suspend(jobs, True)
+        await self.suspend(jobs, True)
 
         async def list_pods(with_claims: bool) -> list[Obj]:
             pods = filter(is_restartable, await self._cluster.pods(self._namespace))
@@ -109,10 +111,9 @@ class PodQuota:
         for with_claims in (False, True):
             await volume_pods.stop_all(self._cluster, partial(list_pods, with_claims), False, self._cluster.report)
 
-    async def start_pods(self, jobs: frozenset[str]) -> None:
+    async def start_pods(self) -> None:
         """Call this once pods are allowed. Their controllers have been backing off, for up to a quarter of an hour."""
-        await self._suspend(jobs, False)
-        await self._cluster.clock.sleep(1)  # for the caches of the other apiservers
+        await self._cluster.clock.sleep(CACHE_SECONDS)
         for collection in (path.format(f"namespaces/{self._namespace}") for path in _POD_CREATORS):
             for body in await self._cluster.items(collection):
                 for value in ("true", None) if body["spec"].get("replicas") != 0 else ():
@@ -124,7 +125,8 @@ class PodQuota:
         with tolerate(404):
             await self._cluster.retry(partial(self._cluster.client.delete, self._path))
 
-    async def _suspend(self, jobs: frozenset[str], is_suspended: bool) -> None:
+    async def suspend(self, jobs: frozenset[str], is_suspended: bool) -> None:
+        """Suspends or resumes the Jobs with these UIDs. Resume them while the quota still records them."""
         cluster, collection = self._cluster, f"/apis/batch/v1/namespaces/{self._namespace}/jobs"
         for job in await cluster.items(collection):
             if job["metadata"]["uid"] in jobs:

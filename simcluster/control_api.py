@@ -5,17 +5,21 @@ import base64
 import logging
 import ssl
 from collections import Counter, deque
+from contextlib import aclosing
 from dataclasses import astuple
+from pathlib import Path
 from typing import Any
 
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import parse_labels
 from apiserver.request import traffic_recorder
+from component_base.durability import write_private
 from component_base.logs import TextFormatter
 from component_base.pki import CertificateAuthority
 from component_base.rng import seeded
 from component_base.tasks import wait_for_first
+from kubeclient.etcd3 import EtcdClient
 from kubeclient.rest import RestClient
 from simcluster import pod_behavior
 from simcluster.clock import ClusterClock
@@ -26,6 +30,7 @@ from simcluster.memory_transport import cluster_loop
 from simcluster.object_client import InvalidRequestError, ObjectClient
 from simcluster.operator_tracker import OperatorProgress
 from simcluster.rbac_recorder import Record
+from simcluster.store import STORE
 
 OWNER = "skiff-testing"
 #: `advance_clock` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it
@@ -35,6 +40,7 @@ STEP_SECONDS, STEP_FRACTION, MIN_STEP_SECONDS = 1.0, 0.05, 0.1
 QUIET_SECONDS = 0.3
 #: If `wait_until_idle` times out, it samples requests this long to name the busy clients.
 TRAFFIC_SAMPLE_SECONDS = 1.0
+SNAPSHOT_SECONDS = 60.0
 
 
 class RecentLogHandler(logging.Handler):
@@ -224,6 +230,14 @@ class ControlApi(ObjectClient):
         """Starts random fault injection, or stops it if `seed` is None."""
         self._fault_injector.chaos_rng = None if seed is None else seeded(seed)
         self._chaos_seeds += [] if seed is None else [seed]
+
+    async def save_datastore(self, path: str) -> None:
+        """Writes a file like that of `etcdctl snapshot save`, for the tests of skiff's own restores."""
+        client = EtcdClient([f"http://{STORE}:2379"], clock=self._clock)
+        async with aclosing(client.snapshot(SNAPSHOT_SECONDS)) as chunks:
+            content = b"".join([chunk async for chunk in chunks])
+        await client.close()
+        write_private(Path(path), content)
 
     # After a failure
 

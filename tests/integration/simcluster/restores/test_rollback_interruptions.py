@@ -1,0 +1,109 @@
+"""A rollback that is killed after any of its writes can be repeated or undone."""
+
+import itertools
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kubeclient.rest import RestClient
+from skiff.testing import ClusterFactory
+from tests.support.simulated_backups import Site, claim, contents, obj, workload
+
+STARTED = "PATCH .*/replicasets/"
+
+
+class Killed(BaseException):
+    """Nothing handles it, as with SIGKILL."""
+
+
+def kill_after(site: Site, is_last: Callable[[int, str], object]) -> bool:
+    """Rolls back until `is_last` accepts a write's number and "METHOD PATH". Returns False if it never does."""
+    send, numbers = RestClient._send, itertools.count()
+
+    async def send_and_die(client: RestClient, method: str, path: str, *arguments: Any) -> Any:
+        response = await send(client, method, path, *arguments)
+        if method != "GET" and "dryRun" not in f"{path}{arguments}" and is_last(next(numbers), f"{method} {path}"):
+            print("killed after", method, path)
+            raise Killed
+        return response
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(RestClient, "_send", send_and_die)
+        try:
+            site.roll_back()
+        except Killed:
+            return True
+    return False
+
+
+def deploy(site: Site, version: int) -> None:
+    database = workload("StatefulSet", f"db:{version}", serviceName=f"db-{version}")
+    site.cluster.apply(claim(), database, workload("Deployment", f"web:{version}"), workload("Job", "import:0"))
+    labels = {"owner": "helm", "name": "web"}
+    site.cluster.apply(obj("Secret", f"web.v{version}", {"labels": labels}, stringData={"release": "a"}))
+    site.data["data"] = f"schema {version}"
+
+
+def interrupt_and_continue(site: Site, is_last: Callable[[int, str], object], is_undone: bool) -> bool:
+    deploy(site, 1)
+    site.back_up()
+    old = contents(site.objects())
+    site.cluster.delete("statefulset/db")
+    deploy(site, 2)
+    site.cluster.apply(workload("Job", "migrate:2"))
+    new = contents(site.objects())
+    if not kill_after(site, is_last) or not site.cluster.list("resourcequotas"):
+        return False
+    if is_undone and site.backups[1:]:
+        site.roll_back(backup=1)
+        assert (contents(site.objects()), site.data) == (new, {"data": "schema 2"})
+        assert sorted(site.started()) == site.running() == ["db:2", "import:0", "migrate:2", "web:2"]
+    else:
+        output = site.roll_back()
+        now = contents(site.objects())
+        assert now.pop("Job/migrate")["suspend"]
+        assert (now, site.data) == (old, {"data": "schema 1"})
+        assert sorted(site.started()) == site.running() == ["db:1", "import:0", "web:1"]
+        [_, saved] = site.backups
+        assert (saved.id in output, saved.volumes[0].snapshot) == (True, "schema 2")
+        for name in ("deployment/web", "statefulset/db"):  # or Helm's next apply would conflict
+            assert "skiff" not in [entry["manager"] for entry in site.get(name)["metadata"]["managedFields"]]
+    return True
+
+
+@pytest.mark.parametrize(
+    ("write", "is_undone"),
+    [("DELETE .*/pods/", False), ("PUT .*/web", False), ("DELETE .*/statefulsets/", True), (STARTED, False)],
+)
+def test_an_interruption_in_each_phase(site: Site, write: str, is_undone: bool) -> None:
+    assert interrupt_and_continue(site, lambda _, request: re.match(write, request), is_undone)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_undone", [False, True])
+@pytest.mark.parametrize("first", range(6))
+def test_an_interruption_after_each_write(
+    cluster_factory: ClusterFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: int, is_undone: bool
+) -> None:
+    def run(last: int) -> bool:
+        with cluster_factory() as cluster:
+            site = Site(cluster, tmp_path, monkeypatch)
+            return interrupt_and_continue(site, lambda number, _: number == last, is_undone)
+
+    assert len(list(itertools.takewhile(run, itertools.count(first, 6)))) > 3
+
+
+def test_a_rollback_that_was_left_at_its_end_does_not_stand_for_the_next(site: Site) -> None:
+    site.cluster.apply(claim(), workload("Deployment", "web:1"))
+    site.data["data"] = "schema 1"
+    site.back_up()
+    assert kill_after(site, lambda _, request: re.match(STARTED, request))
+    site.cluster.apply(workload("Deployment", "web:3"))
+    site.data["data"] = "schema 3"
+    assert site.running() == ["web:3"]
+    site.roll_back()
+    assert (site.started(), site.data) == ({"web:1"}, {"data": "schema 1"})
+    assert site.backups[-1].volumes[0].snapshot == "schema 3"

@@ -1,0 +1,179 @@
+"""Once the data have gone back, no pod of the newer version is ever created, whatever its controller."""
+
+import pytest
+
+from apimachinery import Obj
+from tests.support.simulated_backups import Site, claim, contents, obj, workload
+
+KINDS = "Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "CronJob"
+
+
+def delete_jobs(site: Site) -> None:
+    site.call(lambda client: client.delete("/apis/batch/v1/namespaces/shop/jobs", {"propagationPolicy": "Background"}))
+
+
+def test_each_kind_goes_back_and_the_undo_returns(site: Site) -> None:
+    def deploy(version: int) -> None:
+        target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "deployment"}
+        scaling = {"scaleTargetRef": target, "minReplicas": version, "maxReplicas": version}
+        site.cluster.apply(claim(), *(workload(kind, f"{kind.lower()}:{version}") for kind in KINDS[:-1]))
+        site.cluster.apply(workload("CronJob", f"cronjob:{version}", concurrencyPolicy="Replace"))
+        site.cluster.apply(obj("autoscaling/v2/HorizontalPodAutoscaler", "scaler", spec=scaling))
+        site.cluster.advance_clock(seconds=61)
+        site.data["data"] = f"schema {version}"
+
+    deploy(1)
+    site.back_up()
+    old = contents(site.objects())
+    deploy(2)
+    site.cluster.apply(*(workload(kind, f"new-{kind.lower()}:2") for kind in KINDS), workload("Job", "migrate:2", ""))
+    site.cluster.advance_clock(seconds=61)
+    new = contents(site.objects())
+
+    output = site.roll_back()
+    site.cluster.advance_clock(seconds=61)
+    assert site.started() == {f"{kind.lower()}:1" for kind in KINDS}
+    now = contents(site.objects())
+    assert ({name: now[name] for name in old}, now.keys(), site.data) == (old, new.keys(), {"data": "schema 1"})
+
+    site.undo(output)
+    site.cluster.advance_clock(seconds=61)
+    assert site.started() == {"migrate:2", *(f"{prefix}{kind.lower()}:2" for kind in KINDS for prefix in ("", "new-"))}
+    assert (contents(site.objects()), site.data) == (new, {"data": "schema 2"})
+
+
+def test_after_the_owner_has_tried_to_undo_the_rollout(site: Site) -> None:
+    """The objects are as in the backup then, but the newer pods stay, since the older ones reject the data."""
+
+    def deploy(version: int) -> None:
+        site.cluster.apply(claim(), workload("Deployment", f"web:{version}"), workload("CronJob", f"cron:{version}"))
+        site.cluster.apply(
+            workload("StatefulSet", f"db:{version}", replicas=2, updateStrategy={"type": "RollingUpdate"})
+        )
+
+    deploy(1)
+    site.back_up()
+    deploy(2)
+    delete_jobs(site)
+    site.cluster.advance_clock(seconds=61)
+    site.cluster.simulate_pods("version=1", state="NotReady")
+    deploy(1)
+    assert site.running() == ["cron:2", "db:2", "web:2"]
+    site.on_restore = lambda: site.cluster.simulate_pods("version=1", state="Running")
+    site.roll_back()
+    assert site.started() - {"cron:1"} == {"db:1", "web:1"}
+
+
+def test_a_backup_from_just_before_a_prepared_rollout(site: Site) -> None:
+    specs: list[tuple[str, str, Obj]] = [
+        ("Deployment", "paused", {"paused": True}),
+        ("StatefulSet", "canary", {"updateStrategy": {"rollingUpdate": {"partition": 1}}}),
+        ("StatefulSet", "manual", {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}),
+        ("DaemonSet", "agent", {"updateStrategy": {"type": "OnDelete"}}),
+    ]
+    site.cluster.apply(claim(), *(workload(kind, f"{name}:1", revisionHistoryLimit=0) for kind, name, _ in specs))
+    old = site.running()
+    for kind, name, spec in specs:
+        site.cluster.patch(f"{kind}/{name}", workload(kind, f"{name}:2", **spec))
+    assert site.running() == old
+    site.back_up()
+    for kind, name, _ in specs:
+        site.cluster.patch(f"{kind}/{name}", {"spec": {"paused": None, "updateStrategy": None}})
+    assert set(site.running()).isdisjoint(old)
+    site.roll_back()
+    assert sorted(site.started()) == site.running() == old
+
+
+@pytest.mark.parametrize("service", ["db", "other"])
+def test_retention_policies_delete_no_pvc(site: Site, service: str) -> None:
+    """Another serviceName needs a new StatefulSet."""
+    policy = {"whenDeleted": "Delete", "whenScaled": "Delete"}
+    spec: Obj = {"volumeClaimTemplates": [claim("own")], "persistentVolumeClaimRetentionPolicy": policy}
+    site.cluster.apply(claim(), workload("StatefulSet", "db:1", serviceName="db", **spec))
+    site.back_up()
+    path = "/apis/apps/v1/namespaces/shop/statefulsets/db"
+    site.call(lambda client: client.delete(path, {"propagationPolicy": "Orphan"}))
+    site.cluster.wait("statefulset/db", "deleted")
+    site.cluster.apply(workload("StatefulSet", "db:2", serviceName=service, replicas=2, **spec))
+    site.cluster.apply(workload("StatefulSet", "new:2", **spec))
+
+    def claims() -> list[str]:
+        return [c["metadata"]["uid"] for c in site.cluster.list("pvc") if "deletionTimestamp" not in c["metadata"]]
+
+    before = site.running(), claims()
+    assert len(claims()) == 4
+    output = site.roll_back()
+    assert (site.started(), claims()) == ({"db:1"}, before[1])
+    site.undo(output)
+    assert (site.running(), claims()) == before
+
+
+def test_immutable_fields(site: Site) -> None:
+    def manifests(version: str) -> list[Obj]:
+        return [
+            workload("Deployment", f"web:{version}", selector={"matchLabels": {"app": "web", "version": version}}),
+            workload("DaemonSet", f"agent:{version}", selector={"matchLabels": {"app": "agent", "version": version}}),
+            workload("Job", f"job:{version}"),
+            workload("Pod", f"pod:{version}", ""),
+            obj("ConfigMap", "settings", immutable=True, data={"version": version}),
+            obj("Secret", "password", type=f"example.com/{version}"),
+            obj("Service", "db", spec={"clusterIP": "None" if version == "2" else "", "ports": [{"port": 1}]}),
+        ]
+
+    site.cluster.apply(claim(), *manifests("1"))
+    site.back_up()
+    old = contents(site.objects())
+    for reference in (f"{body['kind']}/{body['metadata']['name']}" for body in manifests("1")):
+        if reference == "Job/job":
+            delete_jobs(site)
+        else:
+            site.cluster.delete(reference)
+        site.cluster.wait(reference, "deleted")
+    site.cluster.apply(*manifests("2"))
+    new = contents(site.objects())
+    output = site.roll_back()
+    assert (site.started(), contents(site.objects())) == ({"web:1", "agent:1", "job:1", "pod:1"}, old)
+    site.undo(output)
+    assert contents(site.objects()) == new
+
+
+def test_a_job_repeats_the_work_whose_data_went_back(site: Site) -> None:
+    site.cluster.apply(claim(), workload("Job", "import:1", completions=2, completionMode="Indexed"))
+    site.back_up()
+    [pod] = site.cluster.list("pods")
+    site.cluster.patch(f"pod/{pod['metadata']['name']}", {"status": {"phase": "Succeeded"}}, "status")
+    site.cluster.wait("job/import", lambda job: job["status"].get("completedIndexes"))
+    site.roll_back()
+    assert site.running() == ["import:1"]
+    assert not site.get("job/import")["status"].get("completedIndexes")
+
+
+def test_a_moved_tag_is_pinned(site: Site) -> None:
+    def report(name: str, digit: str) -> None:
+        site.cluster.wait_until_idle()
+        [status] = site.get(f"pod/{name}")["status"]["containerStatuses"]
+        status["imageID"] = f"elsewhere.example/a@sha256:{digit * 64}"
+        site.cluster.patch(f"pod/{name}", {"status": {"containerStatuses": [status]}}, "status")
+
+    site.cluster.apply(claim(), workload("StatefulSet", "web:stable"), workload("StatefulSet", "db:latest"))
+    report("web-0", "1")
+    report("db-0", "1")
+    site.back_up()
+    report("web-0", "2")
+    for _ in range(2):
+        site.roll_back()
+        assert f"web:stable@sha256:{'1' * 64}" in site.started()
+        assert "web:stable" not in site.started()
+    site.roll_back(backup=1)
+    assert site.started() == {"web:stable", "db:latest"}
+
+
+def test_the_next_upgrade_starts_what_was_left_stopped(site: Site) -> None:
+    site.cluster.apply(claim(), workload("Deployment", "web:1"))
+    site.back_up()
+    newer = [workload(kind, f"{kind.lower()}:2") for kind in KINDS]
+    site.cluster.apply(*newer)
+    site.roll_back()
+    site.cluster.apply(*newer)
+    site.cluster.advance_clock(seconds=61)
+    assert len(site.running()) == len(KINDS) + 1

@@ -1,6 +1,7 @@
 """`make test SUITE=restores`: a failed upgrade is rolled back, and a Compose project returns on a new host.
 
-The tests share a cluster, and run in order. Each host has its own disk at the same path.
+The tests share a cluster, and run in order.
+Hosts share their mounts, so a host's disk is only mounted in its turn.
 """
 
 import hashlib
@@ -147,16 +148,16 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         created = Lab(a, worker, new, a.directory.with_name("disk"))
         created.disk.mkdir()
         a.directory.with_name("password").write_text("correct horse")
-        for host in (a, worker):
-            mount_disk(host, created.disk)
         skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
         write_postgres_context(context := tmp_path_factory.mktemp("postgres"))
         skiff(a, "image", "build", "-t", "skiff.local/postgres:1", str(context))
         skiff(a, "backup", "schedule", "set", *created.repository, "--keep=9")
         yield created
+        a.run("umount", "--lazy", created.disk, check=False)
 
 
 def mount_disk(host: Host, point: Path) -> None:
+    host.run("umount", "--lazy", point, check=False)
     image = point.with_name(f"{host.name}.img")
     host.sh(f"truncate -s 1G {image} && mkfs.ext4 -q {image} && mount -o loop {image} {point}")
 
@@ -178,6 +179,7 @@ def test_a_compose_project_with_bind_mounts_returns_on_a_new_host(lab: Lab) -> N
             run(host, "web", "sha256sum /library/*"),
         ]
 
+    mount_disk(old, lab.disk)
     old.sh(f"install -d -o 70 {project}/db; echo {shlex.quote(COMPOSE)} > {project}/compose.yaml")
     include = suggested(compose("up"), "backup schedule set")
     assert include[3:] == [f"--include-path={project}/{name}" for name in ("db", "library")]
@@ -192,6 +194,7 @@ def test_a_compose_project_with_bind_mounts_returns_on_a_new_host(lab: Lab) -> N
     assert f"paused the pods of a:{project}/db" in skiff(old, "backup", "schedule", "run")
     assert "uses" in skiff(old, "restore", f"--host-path={project}/db", "--yes", code=1)
     compose("down")
+    old.run("umount", "--lazy", lab.disk)
 
     command = suggested(skiff(new, "restore", *lab.repository, "--node=a", code=3), "restore --snapshot")
     assert "is not mounted" in skiff(new, *command, "--yes", code=1)
@@ -279,6 +282,7 @@ def test_a_workers_volumes_and_mount_point_keep_their_excluded_directories(lab: 
     def read() -> list[str]:
         return shell(a, "for d in /data /sized /host; do cat $d/file $d/cache/file; done", "w").split()
 
+    mount_disk(lab.worker, lab.disk)
     join(a, lab.worker)
     skiff(lab.worker, "up", "--no-kubeconfig", "--pool-size=2Gi")
     kubectl(a, "create", "namespace", "w")

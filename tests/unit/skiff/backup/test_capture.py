@@ -208,7 +208,7 @@ def test_a_pod_is_paused_if_only_one_of_its_volumes_changes(volume: Path, monkey
     monkeypatch.setattr(pause, "capture", capture)
     monkeypatch.setattr(pause.Writers, "mapped_inodes", lambda _: NONE)
 
-    def write_during_upload(*arguments: Any) -> tuple[str, str]:
+    def write_during_upload(*arguments: Any, **_options: object) -> tuple[str, str]:
         *_, timeout = arguments
         assert timeout < 2 * BASE_TIMEOUT_SECONDS, "the namespace's deadline also holds for the captured changes"
         with (volume / "journal").open("a") as journal:

@@ -47,9 +47,11 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
     node.write("new")
 
     def read(*_: object) -> list[SavedObject]:
-        return [SavedObject("namespaces", {}), *(SavedObject(VOLUMES, volume) for volume in node.volumes[:2])]
+        namespace = SavedObject("namespaces", {"metadata": {"name": "shop"}})
+        return [namespace, *(SavedObject(VOLUMES, volume) for volume in node.volumes[:2])]
 
     monkeypatch.setattr(namespace_restore, "read", read)
+    monkeypatch.setattr(namespace_restore, "select", read)
     monkeypatch.setattr(namespace_restore, "check_conflicts", AsyncMock())
     monkeypatch.setattr(namespace_restore, "create", AsyncMock(return_value=[]))
     monkeypatch.setattr(teardown, "stop_node", lambda *_: None)

@@ -460,7 +460,7 @@ def test_settings_changed_since_the_backup_are_applied_again(node: Layout, saved
     assert (settings.require(node).published_ingress, node_state.load(node).taints) == ({}, ())
 
 
-@pytest.mark.parametrize("checks_before", [1, 2])
+@pytest.mark.parametrize("checks_before", [2, 3, 4])
 def test_pvc_that_is_recreated_during_a_namespace_restore_is_an_error(
     node: Layout, saved: Path, monkeypatch: pytest.MonkeyPatch, checks_before: int
 ) -> None:
@@ -480,7 +480,8 @@ def test_pvc_that_is_recreated_during_a_namespace_restore_is_an_error(
 
     node.run.mkdir(exist_ok=True)
     monkeypatch.setattr(inventory, "call_api", call_api)
-    monkeypatch.setattr(namespace_restore, "read", lambda *_: [claim])
+    for name in ("read", "select"):
+        monkeypatch.setattr(namespace_restore, name, lambda *_: [claim])
     monkeypatch.setattr(namespace_restore, "RETRY_DELAYS", (0.0,))
     result = skiff(node, "restore", saved, "--namespace=shop", code=None)
     assert result.exit_code != 0

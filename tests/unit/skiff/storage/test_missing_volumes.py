@@ -33,6 +33,7 @@ def state(nodes: Obj, age: int = 3600, **record: Any) -> str:
     body = volume(**record)
     body["metadata"]["creationTimestamp"] = timestamps.format(NOW - age)
     cluster = Mock(nodes=AsyncMock(return_value=nodes), volumes=AsyncMock(return_value=[Volume(body)]))
+    cluster.pods = cluster.items = cluster.find = AsyncMock(return_value=[])
     cluster.clock.now.return_value = NOW
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(volume_transfers, "_run", lambda _, work: asyncio.run(work(cluster)))

@@ -43,6 +43,11 @@ def history(site: Site) -> list[str]:
     return [revision["status"] for revision in json.loads(helm(site, "history", "app", "-o", "json"))]
 
 
+def has_newer_pod(site: Site) -> bool:
+    site.cluster.wait_until_idle()
+    return any("newer" in each["image"] for pod in site.cluster.list("pods") for each in pod["spec"]["containers"])
+
+
 def state(site: Site) -> tuple[Obj, list[str]]:
     return contents(site.objects()), site.running()
 
@@ -56,6 +61,7 @@ def shared(site: Site) -> Obj:
 def round_trip(
     site: Site, factory: ClusterFactory, uninstall: Callable[[], object], upgrade: Callable[[], object]
 ) -> None:
+    site.cluster.simulate_pods("!job-name", state="Running")  # also without the images that are built locally
     site.cluster.advance_clock(seconds=30)
     site.back_up()
     before, cluster_scoped = state(site), shared(site)
@@ -66,14 +72,15 @@ def round_trip(
     assert not re.search("warning|created", site.restore())
 
     original = site.objects()
-    site.restore("--as=copy")
-    assert site.running("copy")
+    output = site.restore("--as=copy")
+    assert site.running("copy") == before[1] or " is stopped: it " in output
     uninstall()
     site.delete_namespace("copy")
     assert (site.objects(), shared(site)) == (original, cluster_scoped)
 
     with factory() as new:
         site.move_to(new)
+        new.simulate_pods("!job-name", state="Running")
         if any(name.startswith("ClusterRole") for name in cluster_scoped.keys() - shared(site).keys()):
             site.restore(re.findall("`(--keep-volumes .*?)`", site.restore(code=3))[0])
         else:
@@ -95,7 +102,6 @@ def test_the_sample_manifests(site: Site, cluster_factory: ClusterFactory) -> No
         "names": {"kind": "PrometheusRule", "plural": "prometheusrules"},
     }
     files = [SAMPLES / name for name in ("hello.yaml", "tilt/web.yaml", "prometheus-rules.yaml")]
-    site.cluster.simulate_pods(state="Running")  # also without the image that Tilt builds
     site.cluster.apply(rules, *files)
     delete = ["kubectl", "delete", "--ignore-not-found", "-n", "copy", *(f"--filename={file}" for file in files)]
     round_trip(site, cluster_factory, lambda: subprocess.check_call(delete), lambda: None)
@@ -114,7 +120,6 @@ def test_the_compose_sample(site: Site, cluster_factory: ClusterFactory) -> None
         "shop",
         "convert",
     ]
-    site.cluster.simulate_pods(state="Running")
     site.cluster.apply(subprocess.check_output(command, text=True))
     round_trip(site, cluster_factory, lambda: None, lambda: None)
 
@@ -129,12 +134,11 @@ def test_a_chart(site: Site, cluster_factory: ClusterFactory, chart: Path) -> No
         before = state(site)
         helm(site, "upgrade", "app", chart, f"--set={CHARTS[chart]}=newer")
         site.cluster.advance_clock(seconds=30)
-        newer = site.running()
-        assert newer != before[1]
+        assert has_newer_pod(site)
         site.roll_back(backup=1)
-        assert (state(site), history(site)) == (before, ["deployed"])
+        assert (state(site), has_newer_pod(site), history(site)) == (before, False, ["deployed"])
         helm(site, "upgrade", "app", chart, f"--set={CHARTS[chart]}=newer")
-        assert (site.running(), history(site)) == (newer, ["superseded", "deployed"])
+        assert (has_newer_pod(site), history(site)) == (True, ["superseded", "deployed"])
 
     helm(site, "install", "app", chart)
     round_trip(

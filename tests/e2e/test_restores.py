@@ -28,6 +28,7 @@ from tests.e2e.test_disaster_recovery import (
 )
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
+from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(2400)
@@ -148,6 +149,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         created = Lab(a, worker, new, a.directory.with_name("disk"))
         created.disk.mkdir()
         a.directory.with_name("password").write_text("correct horse")
+        create_repository(created.disk.with_name("repository"), "correct horse")
         skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
         write_postgres_context(context := tmp_path_factory.mktemp("postgres"))
         skiff(a, "image", "build", "-t", "skiff.local/postgres:1", str(context))

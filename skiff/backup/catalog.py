@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from enum import StrEnum
 from typing import Annotated, Any
+from urllib.parse import quote, unquote
 
 import msgspec
 
@@ -20,6 +21,10 @@ NODE_TAG, VOLUME_TAG = "skiff-node", "skiff-volume"
 #: Its value identifies the ClusterBackup that has made a snapshot.
 RUN_TAG = "skiff-run"
 CLUSTER_FILE, IMAGES = "cluster.tar", "images"
+#: Hides a volume's tags from earlier versions, which would restore one with exclusions as if it were whole.
+_HIDDEN = "v2:"
+#: Also that of a host directory; see `host_paths.volume_name`.
+_STORED_NAME = re.compile(f"{VOLUME_NAME.pattern}|host-[0-9a-f]{{32}}")
 _SECONDS = r"[0-9]{1,11}(\.[0-9]+)?"
 #: The required tags and their values. Other hosts write them too, and `volumes` becomes an argument of restic.
 _TAGS = {NODE_TAG: "", "cluster": ".*", "time": _SECONDS, "interval": _SECONDS, "volumes": "[0-9a-f]*"}
@@ -112,8 +117,6 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
     defects: frozenset[str] = frozenset()
 
     def tags(self) -> list[str]:
-        # An earlier version would restore a volume with exclusions as if it were whole.
-        hidden = {name for name in self.volumes if self.volume(name).excluded or not VOLUME_NAME.fullmatch(name)}
         return [
             NODE_TAG,
             f"cluster={self.cluster_id}",
@@ -122,15 +125,18 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
             "interval=0",  # after a downgrade, earlier versions must neither expire it nor let it displace others
             f"volumes={self.volumes_snapshot}",
             *(["datastore"] if self.has_datastore else []),
-            *(f"{volume}={claim}" for volume, claim in self.volumes.items() if volume not in hidden),
-            *(
-                f"{name}.{key}={value}"
-                for name, volume in self.stored.items()
-                if name not in hidden
-                for key, value in msgspec.to_builtins(volume).items()
-            ),
+            *(tag for name in self.volumes for tag in self._volume_tags(name)),
             *(f"defect={defect}" for defect in sorted(self.defects)),
         ]
+
+    def _volume_tags(self, name: str) -> list[str]:
+        fields = msgspec.to_builtins(self.stored.get(name, VolumeBackup()))
+        if excluded := self.volume(name).excluded:
+            fields["excluded"] = ":".join(map(quote, excluded))  # restic splits a tag at commas
+        is_claim = VOLUME_NAME.fullmatch(name)
+        key = name if is_claim and not excluded else _HIDDEN + name
+        claim = self.volumes[name] if is_claim else ""
+        return [f"{key}={claim}", *(f"{key}.{field}={value}" for field, value in fields.items())]
 
     def volume(self, name: str) -> VolumeBackup:
         return self.stored.get(name) or VolumeBackup(snapshot=self.volumes_snapshot)
@@ -148,7 +154,7 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
     """Returns skiff's backups among restic's snapshots, oldest first."""
     backups = []
     for snapshot in snapshots:
-        pairs = [tag.partition("=")[::2] for tag in snapshot.get("tags") or ()]
+        pairs = [tag.removeprefix(_HIDDEN).partition("=")[::2] for tag in snapshot.get("tags") or ()]
         tags = dict(pairs)
         if all(name in tags and re.fullmatch(pattern, tags[name]) for name, pattern in _TAGS.items()):
             backup = NodeBackup(
@@ -159,7 +165,7 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
                 time=float(tags["time"]),
                 has_datastore="datastore" in tags,
                 volumes_snapshot=tags["volumes"],
-                volumes={name: value for name, value in pairs if VOLUME_NAME.fullmatch(name)},
+                volumes={name: value for name, value in pairs if _STORED_NAME.fullmatch(name)},
                 stored=_parse_volumes(tags),
                 defects=frozenset(value for name, value in pairs if name == "defect"),
             )
@@ -168,13 +174,18 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
 
 
 def _parse_volumes(tags: Mapping[str, str]) -> dict[str, VolumeBackup]:
-    fields: dict[str, dict[str, str]] = {}
+    fields: dict[str, dict[str, Any]] = {}
     for tag, value in tags.items():
         name, _, key = tag.partition(".")
-        if key not in ("", "excluded") and VOLUME_NAME.fullmatch(name):
-            fields.setdefault(name, {})[key] = value
+        if key and _STORED_NAME.fullmatch(name):
+            fields.setdefault(name, {})[key] = list(map(unquote, value.split(":"))) if key == "excluded" else value
     volumes = {}
     for name, values in fields.items():
         with suppress(msgspec.ValidationError):
             volumes[name] = msgspec.convert(values, VolumeBackup, strict=False)
-    return volumes
+    return {name: volume for name, volume in volumes.items() if all(map(_is_in_volume, volume.excluded))}
+
+
+def _is_in_volume(path: str) -> bool:
+    """A worker can forge its tags."""
+    return path == WHOLE_VOLUME or (path.isprintable() and {"", ".", ".."}.isdisjoint(path.split("/")))

@@ -6,6 +6,7 @@ excluded directories, since it may be a mount point or somebody's working direct
 descriptor, since other users may own the parents.
 """
 
+import errno
 import os
 import shutil
 import stat
@@ -24,6 +25,7 @@ from component_base.safe_paths import is_mount_point, pinned_directory, private_
 from contracts.storage_operations import HostPath
 from skiff.backup import coverage, exclusions, file_destination, host_paths, inventory, volume_data
 from skiff.backup.catalog import VolumeBackup
+from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.restic import Restic
 from skiff.errors import CommandError
 from skiff.node.config import settings
@@ -69,6 +71,7 @@ def check(layout: Layout, request: Request) -> bool:
 
 def restore(layout: Layout, restic: Restic, requests: Sequence[Request], report: Callable[[str], None]) -> None:
     """Downloads all directories before it changes any. Needs the node's backup lock."""
+    host_paths.unmount_leftovers(layout)
     _check_unused(layout, requests)
     with ExitStack() as stack:
         staged = [stack.enter_context(_download(layout, restic, request, report)) for request in requests]
@@ -95,9 +98,7 @@ def _download(
     with pinned_directory("/", place.parts[1:], 0o755) as parent, private_directory(parent, name) as work:
         try:
             report(f"downloading {request.target}")
-            room = shutil.disk_usage(work).free
-            if unreadable := volume_data.extract(restic, request.saved, request.name, work / _DOWNLOAD, room):
-                raise CommandError(f"{request.target} is not restored: {volume_data.describe_unreadable(unreadable)}")
+            _extract(layout, restic, request, work)
             if not (files := work / _DOWNLOAD / request.name).is_dir():
                 raise CommandError(f"the backup of {request.target} is not a directory")
             if request.is_untrusted:
@@ -110,6 +111,23 @@ def _download(
             for directory in (work / _FILES, parent / name):
                 with suppress(OSError):  # unless it has replaced files
                     directory.rmdir()
+
+
+def _extract(layout: Layout, restic: Restic, request: Request, work: Path) -> None:
+    try:
+        os.removexattr(work, "system.posix_acl_default")  # the parent's owner has chosen it, and all files would get it
+    except OSError as error:
+        if error.errno not in (errno.ENODATA, errno.ENOTSUP):
+            raise
+    room = shutil.disk_usage(work).free
+    with host_paths.bind_mount(layout, work, request.name, read_only=False) as point:  # restic works by path
+        try:
+            unreadable = volume_data.extract(restic, request.saved, request.name, point / _DOWNLOAD, room)
+        except NoSpaceError as error:
+            reason = str(error).replace(str(point.resolve()), str(work.resolve().parent))
+            raise CommandError(f"{request.target} is not restored: {reason}") from error
+    if unreadable:
+        raise CommandError(f"{request.target} is not restored: {volume_data.describe_unreadable(unreadable)}")
 
 
 def _entries(directory: Path) -> set[str]:

@@ -19,11 +19,13 @@ from component_base.safe_paths import is_mount_point, pinned_directory
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath
-from skiff.backup import coverage, exclusions, file_destination
+from skiff.backup import coverage, exclusions, file_destination, file_move_journal
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
+
+_MOUNT_POINTS = "host-paths"
 
 
 class Directory(msgspec.Struct, frozen=True):
@@ -156,29 +158,43 @@ def submounts(directory: Path, excluded: Sequence[str]) -> list[str]:
 @contextmanager
 def mounted(layout: Layout, directory: Directory) -> Iterator[Path]:
     """Yields a read-only bind mount of a directory, which has its `name`. Needs the node's backup lock."""
-    location, parent = directory.location, layout.run / "host-paths"
+    location = directory.location
     try:
         if (real := resolve(layout, directory).real) != location.real:
             raise CommandError(f"it now leads to {real}")
     except CommandError as error:
         command = shell_command("skiff backup schedule set --include-path", location)
         raise CommandError(f"{error}. If it has moved for good, run `{command}`") from error
-    parent.mkdir(0o700, exist_ok=True)
-    (point := parent / directory.name).mkdir(exist_ok=True)
-    with pinned_directory("/", Path(location.real).parts[1:]) as source:
-        mounting.mount(str(source), str(point), "", mounting.MS_BIND)
+    with (
+        pinned_directory("/", Path(location.real).parts[1:]) as source,
+        bind_mount(layout, source, directory.name, read_only=True) as point,
+    ):
+        yield point
+
+
+@contextmanager
+def bind_mount(layout: Layout, source: Path, name: str, *, read_only: bool) -> Iterator[Path]:
+    """Gives a pinned directory a real path that no other user can redirect. Needs the node's backup lock."""
+    point = layout.run / _MOUNT_POINTS / name
+    point.parent.mkdir(0o700, exist_ok=True)
+    point.mkdir(exist_ok=True)
+    mounting.mount(str(source), str(point), "", mounting.MS_BIND)
     try:
-        mounting.restrict_tree(str(point.resolve()), read_only=True)
+        mounting.restrict_tree(str(point.resolve()), read_only=read_only)
         yield point
         if not is_mount_point(point):  # it would have been stored as empty
-            raise CommandError(f"the node was stopped while {location} was read")
+            raise CommandError(f"the node was stopped while {source.resolve()} was in use")
     finally:
-        mounting.unmount(str(point))
-        point.rmdir()  # which also detaches it in the mount namespaces that were created meanwhile
+        _release(point)
+
+
+def _release(point: Path) -> None:
+    mounting.unmount(str(point))
+    # This never enters a mount. It also detaches it in the mount namespaces that were created meanwhile.
+    file_move_journal.remove(point)
 
 
 def unmount_leftovers(layout: Layout) -> None:
-    """Releases the disks that a killed backup has kept busy. Needs the node's backup lock."""
-    for point in (layout.run / "host-paths").glob("*"):
-        mounting.unmount(str(point))
-        point.rmdir()
+    """Releases the disks that a killed backup or restore has kept busy. Needs the node's backup lock."""
+    for point in (layout.run / _MOUNT_POINTS).glob("*"):
+        _release(point)

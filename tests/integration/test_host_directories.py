@@ -1,0 +1,53 @@
+"""Host directories on an untidy host, with real mounts and a repository in memory."""
+
+import os
+import struct
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from component_base import privileges
+from component_base.durability import write_private
+from tests.unit.skiff.backup.fakes import FakeNode
+
+
+@pytest.fixture
+def app(tmp_path: Path) -> Path:
+    for name in ("db/file", "file"):
+        write_private(tmp_path / "app" / name, b"saved")
+    return tmp_path / "app"
+
+
+@pytest.fixture
+def node(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch, app: Path) -> FakeNode:
+    """Has a backup of `app`."""
+    if not privileges.can_mount():
+        pytest.skip("needs root")
+    node = FakeNode(tmp_path_factory.mktemp("node"), monkeypatch)
+    monkeypatch.setattr("skiff.storage.host_directories.Restic", lambda *_, **__: node.restic)
+    monkeypatch.setattr("skiff.backup.host_path_restore.sync_filesystem", lambda _: None)
+    node.skiff(f"backup schedule set --include-path={app}")
+    return node
+
+
+def test_the_owner_of_the_parent_cannot_redirect_the_download(node: FakeNode, app: Path) -> None:
+    def restore(snapshot: str, names: Sequence[str], target: Path) -> object:
+        target = target.resolve()  # as for the real restic
+        [work] = app.parent.glob(".skiff-replaced-*")
+        work.rename(app.parent / "moved")
+        work.mkdir()
+        return original(snapshot, names, target)
+
+    original, node.restic.restore_readable = node.restic.restore_readable, restore
+    node.skiff(f"restore --host-path={app} --yes")
+    assert not list(app.parent.glob(".skiff-replaced-*/*"))
+
+
+def test_restored_files_do_not_inherit_the_acl_of_the_parent(node: FakeNode, app: Path) -> None:
+    # Tag, permissions and ID for the owner, user 70, the group, the mask and others.
+    entries = (1, 7, -1), (2, 7, 70), (4, 0, -1), (16, 7, -1), (32, 0, -1)
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+    os.setxattr(app.parent, "system.posix_acl_default", acl)
+    node.skiff(f"restore --host-path={app} --yes")
+    assert "system.posix_acl_access" not in os.listxattr(app / "file")

@@ -70,18 +70,41 @@ def check(layout: Layout, request: Request) -> bool:
 
 
 def restore(layout: Layout, restic: Restic, requests: Sequence[Request], report: Callable[[str], None]) -> None:
-    """Downloads all directories before it changes any. Needs the node's backup lock."""
+    """Downloads all directories before it changes any, and undoes a failed exchange. Needs the node's backup lock."""
     host_paths.unmount_leftovers(layout)
     _check_unused(layout, requests)
+    for request in requests:
+        _remove_abandoned_downloads(request)
     with ExitStack() as stack:
         staged = [stack.enter_context(_download(layout, restic, request, report)) for request in requests]
         _check_unused(layout, requests)  # again, since that may have taken hours
-        for request, (target, work) in zip(requests, staged, strict=True):
-            if _entries(target):
-                report(f"the files that {request.target} had move to {work.resolve() / _FILES}, until you remove them")
-            _replace_entries(target, work / _DOWNLOAD / request.name, work / _FILES, request.saved.excluded)
+        exchange = _Exchange(stack)
+        with exchange.undo:
+            for request, (target, work) in zip(requests, staged, strict=True):
+                if _entries(target):
+                    kept = work.resolve() / _FILES
+                    report(f"the files that {request.target} had move to {kept}, until you remove them")
+                exchange.replace(target, work / _DOWNLOAD / request.name, work / _FILES, request.saved.excluded)
+            exchange.undo.pop_all()
+        for request, (target, _) in zip(requests, staged, strict=True):
             sync_filesystem(target)
             report(f"{request.target} is restored")
+
+
+def _place_of_download(real: Path) -> Path:
+    """rename(2) crosses neither mounts nor btrfs subvolumes, each of which has its own device number."""
+    is_subvolume = real.exists() and real.stat().st_dev != real.parent.stat().st_dev
+    return real if is_subvolume or is_mount_point(real) else real.parent
+
+
+def _remove_abandoned_downloads(request: Request) -> None:
+    """Frees the space that a killed restore of this directory has taken. What that has replaced stays."""
+    for path in _place_of_download(Path(os.path.realpath(request.target.path))).glob(f"{KEPT}*"):
+        with suppress(OSError), pinned_directory("/", path.parts[1:]) as work:
+            info = work.stat()
+            is_ours = info.st_uid == os.geteuid() and not info.st_mode & 0o077
+            if is_ours and (work / _DOWNLOAD / request.name).exists():
+                remove_tree(work / _DOWNLOAD)
 
 
 @contextmanager
@@ -94,7 +117,7 @@ def _download(
     if str(real) not in (request.target.path, request.target.real):
         raise CommandError(f"{request.target.path} was changed meanwhile")
     name = f"{KEPT}{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%dT%H%M%S.%fZ}-{real.name[:50]}"
-    place = real if is_mount_point(real) else real.parent
+    place = _place_of_download(real)
     with pinned_directory("/", place.parts[1:], 0o755) as parent, private_directory(parent, name) as work:
         try:
             report(f"downloading {request.target}")
@@ -134,30 +157,43 @@ def _entries(directory: Path) -> set[str]:
     return {name for name in os.listdir(directory) if name != "lost+found" and not name.startswith(KEPT)}
 
 
-def _replace_entries(target: Path, new: Path, kept: Path, excluded: Sequence[str]) -> None:
-    """Moves the entries of `target` to `kept`, and those of `new` to `target`. The `excluded` directories stay."""
-    kept.mkdir()
-    exclusions.copy_owner_and_mode(target, kept)
-    times, remaining = new.stat(), set()
-    for name in sorted(_entries(target)):
-        inner = [path.partition("/")[2] for path in excluded if path.partition("/")[0] == name]
-        is_displaced = os.path.lexists(new / name) and not stat.S_ISDIR((new / name).lstat().st_mode)
-        if not inner or is_displaced or not stat.S_ISDIR((target / name).lstat().st_mode):
-            os.rename(target / name, kept / name)
-            continue
-        remaining.add(name)
-        if "" not in inner:
-            with pinned_directory(target, [name]) as child:
+class _Exchange:
+    """Replaces the entries of directories. `descriptors` must stay open for as long as `undo`."""
+
+    def __init__(self, descriptors: ExitStack) -> None:
+        self._descriptors = descriptors
+        self.undo = ExitStack()
+
+    def replace(self, target: Path, new: Path, kept: Path, excluded: Sequence[str]) -> None:
+        """Moves the entries of `target` to `kept`, and those of `new` to `target`. The `excluded` directories stay."""
+        kept.mkdir()
+        exclusions.copy_owner_and_mode(target, kept)
+        times, remaining = new.stat(), set()
+        for name in sorted(_entries(target)):
+            inner = [path.partition("/")[2] for path in excluded if path.partition("/")[0] == name]
+            is_displaced = os.path.lexists(new / name) and not stat.S_ISDIR((new / name).lstat().st_mode)
+            if not inner or is_displaced or not stat.S_ISDIR((target / name).lstat().st_mode):
+                self._move(target / name, kept / name)
+                continue
+            remaining.add(name)
+            if "" not in inner:
+                child = self._descriptors.enter_context(pinned_directory(target, [name]))
                 if not (new / name).exists():
                     (new / name).mkdir()
                     exclusions.copy_owner_and_mode(child, new / name)
-                _replace_entries(child, new / name, kept / name, inner)
-    for name in _entries(new) - remaining:
-        os.rename(new / name, target / name)
-    for attribute in set(os.listxattr(new)) - {os.fsdecode(xattrs.SELINUX_LABEL)}:
-        os.setxattr(target, attribute, os.getxattr(new, attribute))
-    exclusions.copy_owner_and_mode(new, target)
-    os.utime(target, ns=(times.st_atime_ns, times.st_mtime_ns))
+                self.replace(child, new / name, kept / name, inner)
+        # Before the files, which only their directory's mode may protect.
+        self.undo.callback(exclusions.copy_owner_and_mode, kept, target)
+        exclusions.copy_owner_and_mode(new, target)
+        for name in _entries(new) - remaining:
+            self._move(new / name, target / name)
+        for attribute in set(os.listxattr(new)) - {os.fsdecode(xattrs.SELINUX_LABEL)}:
+            os.setxattr(target, attribute, os.getxattr(new, attribute))
+        os.utime(target, ns=(times.st_atime_ns, times.st_mtime_ns))
+
+    def _move(self, source: Path, target: Path) -> None:
+        os.rename(source, target)
+        self.undo.callback(os.rename, target, source)
 
 
 def _drop_privileges(tree: Path) -> None:

@@ -1,5 +1,6 @@
 """Host directories on an untidy host, with real mounts and a repository in memory."""
 
+import errno
 import os
 import struct
 from collections.abc import Sequence
@@ -51,3 +52,27 @@ def test_restored_files_do_not_inherit_the_acl_of_the_parent(node: FakeNode, app
     os.setxattr(app.parent, "system.posix_acl_default", acl)
     node.skiff(f"restore --host-path={app} --yes")
     assert "system.posix_acl_access" not in os.listxattr(app / "file")
+
+
+def test_a_failed_exchange_is_undone(node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def rename(source: Path, target: Path) -> None:
+        if source.name == "immutable":
+            raise PermissionError(errno.EPERM, "Operation not permitted")
+        os.replace(source, target)
+
+    names = "db/file", "file", "immutable"
+    for name in names:
+        (app / name).write_text("new")
+    monkeypatch.setattr(os, "rename", rename)
+    node.skiff(f"restore --host-path={app} --yes", 1)
+    assert {(app / name).read_text() for name in names} == {"new"}
+    assert os.listdir(app.parent) == ["app"]
+
+
+def test_the_download_of_a_killed_restore_is_removed(node: FakeNode, app: Path) -> None:
+    [name] = (volume.name for volume in node.backups[-1].volumes if volume.hostPath)
+    (work := app.parent / ".skiff-replaced-1-app").mkdir(0o700)
+    for path in (f"download/{name}/file", "files/file"):
+        write_private(work / path, b"left")
+    node.skiff(f"restore --host-path={app} --yes")
+    assert sorted(work.rglob("*")) == [work / "files", work / "files/file"]

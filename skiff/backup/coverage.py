@@ -53,6 +53,8 @@ class Mount:
     #: What any other volume is, such as "nfs volume nas:/photos".
     description: str = ""
     is_file: bool = False
+    #: `host_path` without the subPath. Only here are symbolic links followed to anywhere on the host.
+    source: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +105,8 @@ def mounts(namespace: str, spec: Obj, volumes: Mapping[str, Obj]) -> Iterator[Mo
             path = posixpath.normpath(f"/{on_host['path']}/{mount.get('subPath', '')}").replace("//", "/")
             path_type = on_host.get("type") or ""
             if not (is_system_path(path) or path_type.endswith(("Socket", "Device"))):
-                yield Mount(mount["name"], is_writable, path, claim, is_file=path_type.startswith("File"))
+                is_file = path_type.startswith("File")
+                yield Mount(mount["name"], is_writable, path, claim, is_file=is_file, source=on_host["path"])
 
 
 def _host_source(volume: Obj) -> Obj | None:

@@ -12,8 +12,10 @@ import shutil
 import stat
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
+from itertools import permutations
 from pathlib import Path
 
 import msgspec
@@ -72,6 +74,7 @@ def check(layout: Layout, request: Request) -> bool:
 def restore(layout: Layout, restic: Restic, requests: Sequence[Request], report: Callable[[str], None]) -> None:
     """Downloads all directories before it changes any, and undoes a failed exchange. Needs the node's backup lock."""
     host_paths.unmount_leftovers(layout)
+    _check_links_exist([request.target for request in requests])
     _check_unused(layout, requests)
     for request in requests:
         _remove_abandoned_downloads(request)
@@ -210,6 +213,19 @@ def _drop_privileges(tree: Path) -> None:
     raise CommandError("the download cannot be searched for set-user-ID files")
 
 
+def _with_real_path(mount: coverage.Mount) -> coverage.Mount:
+    real = Path(os.path.realpath(mount.source), os.path.relpath(mount.host_path, mount.source))
+    return replace(mount, host_path=str(real))
+
+
+def _check_links_exist(targets: Sequence[HostPath]) -> None:
+    """A directory that is restored in place of a lost link would be displaced when its parent brings that back."""
+    for inner, outer in permutations(targets, 2):
+        is_linked = outer.contains(inner.path) and not outer.contains(inner.real)
+        if is_linked and os.path.realpath(inner.path) != inner.real:
+            raise CommandError(f"{inner} was behind a symbolic link in {outer}; restore that directory alone first")
+
+
 def _check_unused(layout: Layout, requests: Sequence[Request]) -> None:
     if not mounts.component_mounts(layout):  # then no pod runs, and the API need not either
         return
@@ -220,7 +236,8 @@ def _check_unused(layout: Layout, requests: Sequence[Request]) -> None:
         directory = host_paths.Directory(request.target, request.saved.excluded)
         for pod in pods:
             namespace = pod["metadata"]["namespace"]
-            if any(map(directory.is_needed_by, coverage.mounts(namespace, pod["spec"], volumes))):
+            named = [mount for mount in coverage.mounts(namespace, pod["spec"], volumes) if mount.source]
+            if any(map(directory.is_needed_by, (*named, *map(_with_real_path, named)))):
                 raise CommandError(
                     f"pod {namespace}/{pod['metadata']['name']} uses {request.target}; "
                     "stop it and run this again, or use `skiff rollback`"

@@ -51,6 +51,10 @@ class Directory(msgspec.Struct, frozen=True):
                 return True
         return False
 
+    def contains(self, path: str) -> bool:
+        """Returns whether a normalized path is in it, and not excluded."""
+        return self.location.contains(path) and self.is_reached_by(coverage.Mount("", True, path))
+
     def is_needed_by(self, mount: coverage.Mount) -> bool:
         """Returns whether a pod must be stopped for its restore. One that only reads a parent directory need not."""
         return self.is_reached_by(mount) and (mount.is_writable or self.location.contains(mount.host_path))
@@ -93,6 +97,18 @@ def written_by(directories: Iterable[Directory], volumes: Mapping[str, Obj], pod
     """Returns NODE:DIRECTORY of those to which a pod on their node can write. `volumes` is from `coverage.by_claim`."""
     mounts = [m for m in coverage.mounts(pod["metadata"]["namespace"], pod["spec"], volumes) if m.is_writable]
     return {str(directory.location) for directory in directories if any(map(directory.is_reached_by, mounts))}
+
+
+def behind_links(directories: Sequence[Directory], volumes: Mapping[str, Obj], pods: Iterable[Obj]) -> Iterator[str]:
+    """Names the volumes of this host's pods that seem to be included, but of which only a symbolic link is."""
+    mounts = (mount for pod in pods for mount in coverage.mounts(pod["metadata"]["namespace"], pod["spec"], volumes))
+    for path in sorted({os.path.normpath(mount.source) for mount in mounts if mount.is_writable and mount.source}):
+        # Other paths are not resolved, since an unresponsive mount would block.
+        if any(directory.contains(path) for directory in directories):
+            real, label = os.path.realpath(path), f"{directories[0].location.node}:{path}"
+            if not (coverage.is_system_path(real) or any(d.location.contains(real) for d in directories)):
+                command = shell_command("skiff backup schedule set --include-path", label)
+                yield f"{label} is not backed up, since it leads to {real!r}; run `{command}`, or use --exclude-path"
 
 
 def in_backup(entries: Iterable[ManifestVolume]) -> list[Directory]:

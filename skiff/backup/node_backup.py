@@ -124,6 +124,8 @@ class BackupRun:
             if self._generation(name) != generations[name]:
                 stored[name] = VolumeBackup()
                 self.problems.append(f"PVC {claims[name]} was replaced by another copy during the backup")
+        if self._directories:
+            self.problems += host_paths.behind_links(self._request.directories, self._foreign_volumes, pods)
         self._export_images(staging / IMAGES)
         backup = NodeBackup(
             node=config.node_name,

@@ -129,7 +129,10 @@ class VolumeUploader:
         return VolumeBackup(snapshot=snapshot, consistency=Consistency.CONSISTENT, excluded=(WHOLE_VOLUME,))
 
     def _check_exclusions(self, name: str, files: Path) -> None:
-        found = (f"{self._title([name])} {text}" for text in exclusions.warnings(files, self.excluded.get(name, ())))
+        paths = self.excluded.get(name, ())
+        if name in self.host_directories:  # see `host_paths.behind_links`
+            paths = tuple(path for path in paths if not os.path.islink(files / path))
+        found = (f"{self._title([name])} {text}" for text in exclusions.warnings(files, paths))
         self.warnings += [warning for warning in found if warning not in self.warnings]
 
     def without_repair_pods(self, pods: Sequence[Obj]) -> list[Obj]:

@@ -2,15 +2,18 @@
 
 import errno
 import os
+import shutil
 import struct
 from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
+from apimachinery import Obj
 from component_base import privileges
 from component_base.durability import write_private
-from tests.unit.skiff.backup.fakes import FakeNode
+from skiff.node.host import mounts
+from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
 
 @pytest.fixture
@@ -76,3 +79,32 @@ def test_the_download_of_a_killed_restore_is_removed(node: FakeNode, app: Path) 
         write_private(work / path, b"left")
     node.skiff(f"restore --host-path={app} --yes")
     assert sorted(work.rglob("*")) == [work / "files", work / "files/file"]
+
+
+def writer(path: Path, *claims: str, namespace: str = "shop") -> Obj:
+    pod = shop_pod(*claims)
+    pod["metadata"]["namespace"], pod["spec"]["nodeName"] = namespace, "a"
+    pod["spec"]["volumes"].append({"name": "host", "hostPath": {"path": str(path)}})
+    pod["spec"]["containers"][0]["volumeMounts"].append({"name": "host"})
+    return pod
+
+
+def test_a_volume_behind_a_link_does_not_count_as_included(node: FakeNode, app: Path) -> None:
+    write_private(app.parent / "disk/photo", b"saved")
+    (app / "library").symlink_to("../disk")
+    node.pods = [writer(app / "library"), writer(app / "db")]
+    [problem] = node.back_up()
+    assert f"--include-path a:{app}/library`" in problem
+    node.skiff(f"backup schedule set --include-path={app}/library")
+    assert "warning" not in node.skiff("backup schedule run")
+    shutil.rmtree(app)
+    assert "alone first" in node.skiff(f"restore --host-path={app} --host-path={app}/library --yes", 1)
+
+
+def test_a_pod_that_uses_it_through_a_link_prevents_the_restore(
+    node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (app.parent / "alias").symlink_to("app")
+    node.pods = [writer(app.parent / "alias/db")]
+    monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of the pod"])
+    assert "pod shop/app uses" in node.skiff(f"restore --host-path={app} --yes", 1)

@@ -68,6 +68,7 @@ class FakeRestic:
         **__: object,
     ) -> tuple[str, str]:
         found = [path for name in names for path in (directory / name, *sorted((directory / name).rglob("*")))]
+        found = [path for path in found if path.exists()]  # links lead nowhere in a host directory's mount
         files = {f"/{path.relative_to(directory)}": None if path.is_dir() else path.read_bytes() for path in found}
         self.after_upload(names[0])
         identifier = f"{next(self._numbers):08x}"

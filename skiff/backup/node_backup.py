@@ -229,8 +229,14 @@ class BackupRun:
         """Returns the namespace between whose hooks a volume is read. All its writers are paused in any case."""
         if name not in self._directories:
             return claim.partition("/")[0]
-        writers = (pod for pod in pods if claim in self._written_directories(pod))
-        first = min(writers, key=lambda pod: not hooks.applies(pod, hooks.PRE), default=None)
+
+        def precedence(pod: Obj) -> tuple[bool, bool]:
+            """A pod that has only a parent directory, such as a file manager, is not its application."""
+            mounts = coverage.mounts(pod["metadata"]["namespace"], pod["spec"], self._foreign_volumes)
+            is_direct = any(self._directories[name].contains(mount.host_path) for mount in mounts)
+            return is_direct, hooks.applies(pod, hooks.PRE)
+
+        first = max((pod for pod in pods if claim in self._written_directories(pod)), key=precedence, default=None)
         return first["metadata"]["namespace"] if first else ""
 
     def _has_directory(self, name: str, claim: str) -> bool:

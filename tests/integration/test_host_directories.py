@@ -108,3 +108,9 @@ def test_a_pod_that_uses_it_through_a_link_prevents_the_restore(
     node.pods = [writer(app.parent / "alias/db")]
     monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of the pod"])
     assert "pod shop/app uses" in node.skiff(f"restore --host-path={app} --yes", 1)
+
+
+def test_it_is_captured_with_the_pvc_of_its_application(node: FakeNode, app: Path) -> None:
+    node.pods = [writer(app.parent, namespace="files"), writer(app / "db", "data")]
+    node.back_up()
+    assert {volume.label for volume in node.backups[-1].volumes if volume.group} == {f"a:{app}", "shop/data"}

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from enum import Enum
 from functools import partial
 from itertools import permutations
 from pathlib import Path
@@ -26,6 +27,7 @@ from component_base.durability import sync_filesystem
 from component_base.safe_paths import is_mount_point, pinned_directory, private_directory, remove_tree, walk_tree
 from contracts.storage_operations import HostPath
 from skiff.backup import coverage, exclusions, file_destination, host_paths, inventory, volume_data
+from skiff.backup.capture.scan import walk
 from skiff.backup.catalog import VolumeBackup
 from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.restic import Restic
@@ -51,8 +53,15 @@ class Request(msgspec.Struct, frozen=True):
     is_untrusted: bool = False
 
 
-def check(layout: Layout, request: Request) -> bool:
-    """Fails unless the target can be restored once no pod uses it. Returns whether it has any files."""
+class Content(Enum):
+    MISSING = "missing"
+    #: It has at most directories, such as those that the kubelet creates for a pod's volumes.
+    EMPTY = "empty"
+    FILES = "files"
+
+
+def check(layout: Layout, request: Request) -> Content:
+    """Fails unless the target can be restored once no pod uses it. Returns what it has now."""
     target, real = request.target, Path(os.path.realpath(request.target.path))
     file_destination.require_mounts(Path(target.path), frozenset())
     try:
@@ -68,7 +77,10 @@ def check(layout: Layout, request: Request) -> bool:
         raise CommandError(f"{real} is not a directory")
     if not (request.creates_parents or real.parent.is_dir()):
         raise CommandError(f"the directory {real.parent} does not exist")
-    return real.exists() and bool(_entries(real))
+    if not real.exists():
+        return Content.MISSING
+    found = (info for name in _entries(real) for _, info in walk(real / name))
+    return Content.EMPTY if all(stat.S_ISDIR(info.st_mode) for info in found) else Content.FILES
 
 
 def restore(layout: Layout, restic: Restic, requests: Sequence[Request], report: Callable[[str], None]) -> None:

@@ -1,6 +1,7 @@
 """Stores the volumes of one namespace in a restic repository, each as of one moment if that is possible."""
 
 import os
+import stat
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -371,5 +372,5 @@ def _describe(copy: _LiveCopy, consistency: Consistency) -> VolumeBackup:
         consistency=consistency,
         allocated_bytes=copy.after.allocated_bytes,
         apparent_bytes=min(copy.after.apparent_bytes, MAX_BYTES),
-        is_empty=len(copy.after.entries) == 1,
+        is_empty=not copy.after.is_too_large and all(stat.S_ISDIR(e.mode) for e in copy.after.entries.values()),
     )

@@ -18,6 +18,7 @@ from contracts.volumes import VOLUMES
 from diagnostics.why.objects import field
 from skiff.backup import host_paths, manifests, namespace_restore, restore_outcome, served_versions, workload_state
 from skiff.backup.catalog import Consistency
+from skiff.backup.host_path_restore import Content
 from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.backup.repository import Backups
 from skiff.backup.restore_context import RestoreContext
@@ -67,7 +68,7 @@ class Rollback:
         self._namespace = request.context.options.namespace
         self._quota = PodQuota(cluster, self._namespace)
         self._is_new = True
-        #: The host directories that have files now.
+        #: The host directories that exist now.
         self._directories_to_save: list[host_paths.Directory] = []
         self._applied: list[Step] = []
         self.lines: list[str] = []
@@ -139,9 +140,9 @@ class Rollback:
         lines = []
         for entry in self._data.directories:
             request = host_directories.request_for(self._manifest, entry)
-            if has_files := await host_directories.check(request, self._cluster):
+            if (content := await host_directories.check(request, self._cluster)) != Content.MISSING:
                 self._directories_to_save += host_paths.in_backup([entry])
-            lines.append(f"restore {host_directories.describe(request, has_files)}")
+            lines.append(f"restore {host_directories.describe(request, content)}")
         return lines
 
     async def _check(self, steps: Sequence[Step]) -> None:

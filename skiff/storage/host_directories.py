@@ -13,7 +13,7 @@ from contracts.storage_operations import HostPath
 from skiff.backup import coverage, exclusions, host_path_restore, host_paths, manifests, saved_volumes
 from skiff.backup.catalog import Consistency
 from skiff.backup.disk_reserve import DiskReserve
-from skiff.backup.host_path_restore import Request
+from skiff.backup.host_path_restore import Content, Request
 from skiff.backup.repository import Backups, prune_lock
 from skiff.backup.restic import Restic
 from skiff.backup.restore_context import RestoreContext
@@ -51,7 +51,7 @@ def request_for(
     return Request(entry.name, manifests.saved_data(entry), replace(target, mounts=mounts), is_same_path, is_untrusted)
 
 
-async def check(request: Request, api: Cluster) -> bool:
+async def check(request: Request, api: Cluster) -> Content:
     """Runs `host_path_restore.check` on the target's node."""
     async with api.agent(request.target.node, (await api.nodes()).get(request.target.node)) as agent:
         return await agent.call(NodeBackups.check_host_path, request)
@@ -62,14 +62,14 @@ def has_files(context: RestoreContext, entry: ManifestVolume) -> bool:
     assert context.manifest is not None
     request = request_for(context.manifest, entry, accept_other_disk=True)
 
-    async def query(api: Cluster) -> bool:
+    async def query(api: Cluster) -> Content:
         is_member = entry.node in await api.nodes()
         return await check(request, api) if is_member else host_path_restore.check(context.layout, request)
 
     try:
         if entry.node == settings.require(context.layout).node_name:
-            return host_path_restore.check(context.layout, request)
-        return cluster.run(context.layout, context.report, query)
+            return host_path_restore.check(context.layout, request) == Content.FILES
+        return cluster.run(context.layout, context.report, query) == Content.FILES
     except CommandError as error:
         context.report(f"warning: {entry.label}: {error}")
         return False
@@ -130,10 +130,10 @@ class DirectoryRestore:
         lines = [f"This restores from backup {self.manifest.short_id} of {timestamps.format(self.manifest.time)} to:"]
         for request in self.requests:
             if self._is_local:
-                is_used = host_path_restore.check(self.layout, request)
+                content = host_path_restore.check(self.layout, request)
             else:
-                is_used = cluster.run(self.layout, self.report, partial(check, request))
-            lines.append(describe(request, is_used))
+                content = cluster.run(self.layout, self.report, partial(check, request))
+            lines.append(describe(request, content))
         return "\n  ".join(lines)
 
     def run(self) -> list[str]:
@@ -151,8 +151,8 @@ class DirectoryRestore:
         ]
 
 
-def describe(request: Request, has_files: bool) -> str:
-    saved = request.saved
+def describe(request: Request, content: Content) -> str:
+    saved, has_files = request.saved, content == Content.FILES
     text = f"{request.target} ({saved.allocated_bytes / 1e6:.1f} MB, {saved})"
     text += "; its present files are moved aside" if has_files else ""
     text += "; devices and set-user-ID bits from a worker are dropped" if request.is_untrusted else ""

@@ -114,3 +114,13 @@ def test_it_is_captured_with_the_pvc_of_its_application(node: FakeNode, app: Pat
     node.pods = [writer(app.parent, namespace="files"), writer(app / "db", "data")]
     node.back_up()
     assert {volume.label for volume in node.backups[-1].volumes if volume.group} == {f"a:{app}", "shop/data"}
+
+
+def test_empty_directories_do_not_pass_for_its_files(node: FakeNode, app: Path) -> None:
+    restore = "restore --volumes-only --keep-volumes"
+    (app / "file").unlink()
+    assert "keeps its present files" in node.skiff(restore)
+    (app / "db/file").unlink()
+    assert "host directories are missing" in node.skiff(restore, 3)
+    node.back_up()
+    node.skiff(restore)

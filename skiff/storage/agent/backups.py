@@ -107,7 +107,7 @@ class NodeBackups:
         return host_paths.resolve(self._session.layout, directory)
 
     @rpc("NodeBackups.check_host_path", timeout=SHORT_CALL_SECONDS)
-    def check_host_path(self, request: host_path_restore.Request) -> bool:
+    def check_host_path(self, request: host_path_restore.Request) -> host_path_restore.Content:
         """See `host_path_restore.check`."""
         return host_path_restore.check(self._session.layout, request)
 

@@ -120,6 +120,8 @@ class RestoreContext:
     overwritten: list[str] = field(default_factory=list)
     #: The volumes that return from the trash, where they have newer data than the backup.
     undeleted: Sequence[str] = ()
+    #: By volume, the moves that put its download into place; and all other moves.
+    downloads: dict[str, list[Move]] = field(default_factory=dict)
     moves: list[Move] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
 

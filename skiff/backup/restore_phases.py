@@ -318,25 +318,26 @@ def _download(context: RestoreContext) -> None:
         return
     if context.volumes:
         staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
-        downloads = {name: _download_volume(context, name, staging) for name in context.volumes}
-        failed_groups = {context.source.volume(name).group for name, moves in downloads.items() if not moves} - {""}
-        for name, moves in downloads.items():
-            claim = context.source.volumes[name]
-            is_overwritten = os.path.lexists(context.volumes_directory / name)
-            if moves and is_overwritten and context.source.volume(name).group in failed_groups:
-                context.problems.append(
-                    f"PVC {claim} keeps its present data, since another volume of its pod is not restored"
-                )
-                moves.clear()
-            if not moves and is_overwritten and claim in context.overwritten:
-                context.overwritten.remove(claim)
-            if moves and context.source.volume(name).consistency != Consistency.CONSISTENT:
-                context.problems.append(held_notice(claim))
-            context.moves += moves
+        context.downloads = {name: _download_volume(context, name, staging) for name in context.volumes}
+        _drop_failed_groups(context)
     if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
         file_move_journal.remove(layout.restored_images)
         (layout.restore_staging / IMAGES).chmod(0o700)
         context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
+
+
+def _drop_failed_groups(context: RestoreContext) -> None:
+    failed_groups = {context.source.volume(name).group for name, moves in context.downloads.items() if not moves} - {""}
+    for name, moves in context.downloads.items():
+        claim = context.source.volumes[name]
+        is_overwritten = os.path.lexists(context.volumes_directory / name)
+        if moves and is_overwritten and context.source.volume(name).group in failed_groups:
+            context.problems.append(
+                f"PVC {claim} keeps its present data, since another volume of its pod is not restored"
+            )
+            moves.clear()
+        if not moves and is_overwritten and claim in context.overwritten:
+            context.overwritten.remove(claim)
 
 
 def _download_volume(context: RestoreContext, name: str, staging: Path) -> list[Move]:
@@ -379,13 +380,21 @@ def _stop_node(context: RestoreContext) -> None:
         teardown.stop_node(context.layout, context.report)
 
 
-def _keep_excluded(context: RestoreContext) -> None:
-    """Runs once the pods have stopped."""
-    store, downloads = LocalPathVolumeStore(context.volumes_directory), {source for source, _ in context.moves}
-    for name in context.volumes:
-        download, excluded = store.directory / volume_data.STAGING / name, context.source.volume(name).excluded
-        if excluded and download in downloads:
-            volume_data.keep_excluded(store, name, download, excluded)
+def _finish_downloads(context: RestoreContext) -> list[Move]:
+    """Adds the excluded directories, once the pods have stopped. Returns the moves of the complete volumes."""
+    store, source = LocalPathVolumeStore(context.volumes_directory), context.source
+    for name, moves in context.downloads.items():
+        if moves and (excluded := source.volume(name).excluded):
+            try:
+                volume_data.keep_excluded(store, name, store.directory / volume_data.STAGING / name, excluded)
+            except (CommandError, OSError) as error:
+                context.problems.append(f"PVC {source.volumes[name]} is not restored: {error}")
+                moves.clear()
+    _drop_failed_groups(context)
+    for name, moves in context.downloads.items():
+        if moves and source.volume(name).consistency != Consistency.CONSISTENT:
+            context.problems.append(held_notice(source.volumes[name]))
+    return [move for moves in context.downloads.values() for move in moves]
 
 
 def _check_excluded_can_stay(context: RestoreContext) -> None:
@@ -423,10 +432,9 @@ def _name_host_directories(context: RestoreContext) -> None:
 
 
 def _apply(context: RestoreContext) -> None:
-    _keep_excluded(context)
     layout = context.layout
     plan = context.plan
-    moves = [*context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
+    moves = [*_finish_downloads(context), *context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
     if plan is not None:  # now, since the command that completes an interrupted restore has no plan
         restore_source.continue_sequence(context)
         if plan.is_new_incarnation:

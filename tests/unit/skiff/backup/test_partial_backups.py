@@ -4,9 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from skiff.backup import catalog
+from contracts.volumes import CLAIMS
+from skiff.backup import catalog, exclusions
 from skiff.backup.catalog import NodeBackup, VolumeBackup
-from tests.unit.skiff.backup.fakes import FakeNode
+from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
 
 @pytest.fixture
@@ -27,3 +28,17 @@ def test_tags_have_exclusions_and_host_directories_but_not_for_earlier_versions(
     for path in ("../pvc-2", "/marker", ""):
         [forged] = catalog.parse([{"id": "1", "tags": [*tags, f"pvc-1.excluded={path}"]}])
         assert not forged.volume("pvc-1").snapshot
+
+
+def test_an_exclusion_that_cannot_stay_fails_only_the_volumes_of_its_pod(node: FakeNode) -> None:
+    metadata = {"namespace": "shop", "name": "data", "uid": "1", "annotations": {exclusions.EXCLUDE_PATHS: "cache"}}
+    node.api.add(CLAIMS, {"metadata": metadata})
+    node.volumes[0]["spec"]["claimRef"]["uid"] = "1"
+    node.pods = [shop_pod("data", "log")]
+    (cache := node.file("pvc-1").with_name("cache")).touch()
+    node.back_up()
+    cache.unlink()
+    cache.mkdir()
+    node.write("new")
+    assert "cache/ cannot stay" in node.skiff("restore --volumes-only --overwrite-volumes", 3)
+    assert node.read() == ["new", "new", "saved"]

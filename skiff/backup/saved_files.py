@@ -15,9 +15,10 @@ from typing import IO
 import msgspec
 from msgspec.structs import replace
 
+from skiff.backup.capture import scan
 from skiff.backup.capture.changes import FILES, PATHS
 from skiff.backup.catalog import VolumeBackup
-from skiff.backup.restic import MAX_OUTPUT_BYTES, Restic, ResticError
+from skiff.backup.restic import Restic, ResticError
 from skiff.backup.restic_output import listed_name
 from skiff.backup.volume_data import describe_unreadable
 from skiff.errors import CommandError
@@ -91,7 +92,7 @@ class SavedFiles:
         found, memory, decoder = {}, 0, msgspec.json.Decoder(SavedFile)
         flags = ["--json", *(["--recursive"] if recursive else [])]
         with self._stream("ls", *flags, snapshot, f"/{root}/{directory}".rstrip("/")) as stream:
-            has_snapshot = bool(stream.readline())
+            has_snapshot, has_root = bool(stream.readline()), False
             for line in stream:
                 try:
                     entry = decoder.decode(line)
@@ -99,11 +100,14 @@ class SavedFiles:
                     raise ResticError(f"snapshot {snapshot[:8]} cannot be listed: {error}") from error
                 if (memory := memory + ENTRY_BYTES + len(entry.path)) > MAX_LISTING_BYTES:
                     raise CommandError("it has too many files; choose a subdirectory")
+                has_root |= (entry.path, entry.type) == (f"/{root}", "dir")
                 path = entry.path.removeprefix(f"/{root}/")
                 if path not in (entry.path, listed_name(directory)) and is_within(path, listed_name(directory)):
                     found[path] = replace(entry, path=path, is_captured=is_captured)
         if not has_snapshot:  # restic 0.14 only warns
             raise ResticError(f"repository {self._restic.access} lacks snapshot {snapshot[:8]}")
+        if not (directory or has_root):
+            raise ResticError(f"snapshot {snapshot[:8]} of {self._restic.access} lacks the directory {root}")
         return found
 
     @cached_property
@@ -112,7 +116,9 @@ class SavedFiles:
         if not self._changes:
             return None
         with self._stream("dump", self._changes, f"/{PATHS}") as stream:
-            if len(content := stream.read(MAX_OUTPUT_BYTES)) == MAX_OUTPUT_BYTES:
+            # The limits of a restore; see `changes.merge`.
+            content, max_paths = stream.read(scan.MAX_MEMORY_BYTES), scan.MAX_MEMORY_BYTES // scan.ENTRY_BYTES
+            if len(content) == scan.MAX_MEMORY_BYTES or content.count(b"\0") > max_paths:
                 raise CommandError("the captured changes list too many files")
         return set(os.fsdecode(content).split("\0"))
 

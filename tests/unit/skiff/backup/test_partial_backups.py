@@ -1,12 +1,15 @@
 """Backups that have only a part of a volume or of the cluster, and what reads them."""
 
+import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from contracts.volumes import CLAIMS
-from skiff.backup import catalog, exclusions
+from skiff.backup import catalog, exclusions, saved_files
 from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.errors import CommandError
 from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
 
@@ -42,3 +45,21 @@ def test_an_exclusion_that_cannot_stay_fails_only_the_volumes_of_its_pod(node: F
     node.write("new")
     assert "cache/ cannot stay" in node.skiff("restore --volumes-only --overwrite-volumes", 3)
     assert node.read() == ["new", "new", "saved"]
+
+
+def test_a_snapshot_without_its_volume_does_not_pass_for_an_empty_one() -> None:
+    def verify(listing: bytes) -> None:
+        restic = Mock(write_output=lambda _, descriptor: os.write(descriptor, b"{}\n" + listing))
+        saved_files.SavedFiles(restic, "pvc-1", VolumeBackup(snapshot="2")).verify()
+
+    verify(b'{"path": "/pvc-1", "type": "dir"}')
+    for listing in (b"", b'{"path": "/pvc-1", "type": "symlink"}'):
+        with pytest.raises(CommandError, match="lacks the directory"):
+            verify(listing)
+
+
+def test_the_captured_paths_are_limited_by_their_number(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skiff.backup.capture.scan.MAX_MEMORY_BYTES", 1000)
+    restic = Mock(write_output=lambda _, descriptor: os.write(descriptor, b"x\0" * 100))
+    with pytest.raises(CommandError, match="too many files"):
+        saved_files.SavedFiles(restic, "pvc-1", VolumeBackup(snapshot="2", changes="3")).verify()

@@ -80,6 +80,8 @@ class Planner:
             flaw = _flaw(entry) or ("now has no `standard` or `sized` volume" if name in live and not present else "")
             if self._accept(result, f"PVC {label}", label, flaw) and entry:
                 result.volumes.append(SavedVolume(source, SavedObject(VOLUMES, present) if present else source))
+                # The volume of a deleted PVC is overwritten too, if it was retained.
+                present = present or next((v for v in self.live_volumes if v["metadata"]["name"] == source.name), None)
                 # Exactly what stays in place need not be saved, whatever the PVC excludes now.
                 result.to_save |= {present["metadata"]["name"]: entry.excluded} if present else {}
                 hold = f", which are marked {entry.consistency} and will be held for repair"
@@ -90,6 +92,8 @@ class Planner:
 
     def _plan_other_storage(self, result: DataPlan) -> list[str]:
         used, unsaved = host_paths.used_by(self.manifest, self.stored, self.saved, result.foreign_volumes)
+        if self.manifest.namespace:  # an undo takes back all that was replaced, whether these workloads use it or not
+            used = [entry for entry in self.manifest.volumes if entry.hostPath]
         for entry in used:
             flaw = _flaw(entry) or (entry.consistency != Consistency.CONSISTENT) * f"is marked {entry.consistency}"
             if self._accept(result, entry.label, entry.label, flaw):

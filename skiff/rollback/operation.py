@@ -222,7 +222,7 @@ class Rollback:
         saved = await asyncio.to_thread(Backups(accesses, self._cluster.report).find, identifier)
         if saved.namespace != self._namespace or not saved.datastore_nodes:
             return [f"backup {identifier} lacks the namespace's objects"]
-        volumes = [Volume(volume.target.body) for volume in self._data.volumes if volume.target is not volume.source]
+        volumes = [Volume(v.target.body) for v in self._data.volumes if v.target.name in self._data.to_save]
         # A volume that the interrupted run has created had no state to save.
         volumes = [v for v in volumes if is_fresh or v.uid in self._progress.volumes]
         needed = {v.name: (f"PVC {v.claim}", self._data.to_save[v.name]) for v in volumes}

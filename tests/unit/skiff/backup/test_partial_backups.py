@@ -2,15 +2,20 @@
 
 import os
 from pathlib import Path
+from typing import Any, cast
 from unittest.mock import Mock
 
 import pytest
 
+from apimachinery import Obj
+from contracts.storage_operations import HostPath
 from contracts.volumes import CLAIMS
 from skiff.backup import catalog, exclusions, saved_files
 from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.errors import CommandError
-from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
+from skiff.rollback import data_plan
+from tests.unit.skiff.backup.fakes import FakeNode, manifest, persistent_volume, saved_volume, shop_pod
 
 
 @pytest.fixture
@@ -63,3 +68,28 @@ def test_the_captured_paths_are_limited_by_their_number(monkeypatch: pytest.Monk
     restic = Mock(write_output=lambda _, descriptor: os.write(descriptor, b"x\0" * 100))
     with pytest.raises(CommandError, match="too many files"):
         saved_files.SavedFiles(restic, "pvc-1", VolumeBackup(snapshot="2", changes="3")).verify()
+
+
+def plan_rollback(**fields: Any) -> data_plan.DataPlan:
+    defaults: Obj = dict.fromkeys(("stored", "saved", "live", "live_volumes", "skipped", "confirmed"), ())
+    return data_plan.Planner(**defaults | fields).plan()
+
+
+def test_a_rollback_saves_the_retained_volume_of_a_deleted_pvc() -> None:
+    volume = persistent_volume("pvc-1", "shop/data", "a")
+    claim = {"metadata": {"namespace": "shop", "name": "data"}, "spec": {"volumeName": "pvc-1"}}
+    bodies = {
+        "namespaces": {"metadata": {"name": "shop"}},
+        "persistentvolumes": volume,
+        "persistentvolumeclaims": claim,
+    }
+    saved = [SavedObject(resource, cast(Obj, body)) for resource, body in bodies.items()]
+    released = volume | {"status": {"phase": "Released"}}
+    plan = plan_rollback(manifest=manifest(1, saved_volume()), saved=saved, live_volumes=[released])
+    assert (len(plan.volumes), plan.to_save) == (1, {"pvc-1": ()})
+
+
+def test_an_undo_restores_a_directory_that_only_the_older_version_mounts() -> None:
+    entry = saved_volume("host-1", hostPath=HostPath(node="a", path="/srv/old"))
+    plan = plan_rollback(manifest=manifest(1, entry, namespace="shop"), confirmed=["a:/srv/old"])
+    assert (plan.directories, plan.obstacles) == ([entry], [])

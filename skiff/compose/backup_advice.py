@@ -32,6 +32,7 @@ def advice(sources: set[str], node: str, schedules: Sequence[ClusterBackupSchedu
     decided = [entry for schedule in active for entry in schedule.spec.hostPaths if entry.node == node]
     unsaved = (path for path in sources if not any(entry.contains(path) for entry in decided))
     directories = {path if os.path.isdir(path) else os.path.dirname(path) for path in unsaved}
+    directories = {path for path in directories if not coverage.is_system_path(path)}  # the command would fail
     outer = [path for path in directories if not any(coverage.contains(other, path) for other in directories - {path})]
     if not outer:
         return ""

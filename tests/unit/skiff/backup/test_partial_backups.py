@@ -13,6 +13,7 @@ from contracts.volumes import CLAIMS
 from skiff.backup import catalog, exclusions, saved_files
 from skiff.backup.catalog import NodeBackup, VolumeBackup
 from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.compose import backup_advice
 from skiff.errors import CommandError
 from skiff.rollback import data_plan
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, persistent_volume, saved_volume, shop_pod
@@ -93,3 +94,8 @@ def test_an_undo_restores_a_directory_that_only_the_older_version_mounts() -> No
     entry = saved_volume("host-1", hostPath=HostPath(node="a", path="/srv/old"))
     plan = plan_rollback(manifest=manifest(1, entry, namespace="shop"), confirmed=["a:/srv/old"])
     assert (plan.directories, plan.obstacles) == ([entry], [])
+
+
+def test_compose_suggests_no_system_directory(tmp_path: Path) -> None:
+    advice = backup_advice.advice({"/etc/profile", str(tmp_path)}, "a", [])
+    assert advice.endswith(f"FILE --include-path={tmp_path}")

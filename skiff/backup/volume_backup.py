@@ -1,6 +1,7 @@
 """Stores the volumes of one namespace in a restic repository, each as of one moment if that is possible."""
 
 import os
+import stat
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -129,7 +130,10 @@ class VolumeUploader:
         return VolumeBackup(snapshot=snapshot, consistency=Consistency.CONSISTENT, excluded=(WHOLE_VOLUME,))
 
     def _check_exclusions(self, name: str, files: Path) -> None:
-        found = (f"{self._title([name])} {text}" for text in exclusions.warnings(files, self.excluded.get(name, ())))
+        paths = self.excluded.get(name, ())
+        if name in self.host_directories:  # see `host_paths.behind_links`
+            paths = tuple(path for path in paths if not os.path.islink(files / path))
+        found = (f"{self._title([name])} {text}" for text in exclusions.warnings(files, paths))
         self.warnings += [warning for warning in found if warning not in self.warnings]
 
     def without_repair_pods(self, pods: Sequence[Obj]) -> list[Obj]:
@@ -368,5 +372,5 @@ def _describe(copy: _LiveCopy, consistency: Consistency) -> VolumeBackup:
         consistency=consistency,
         allocated_bytes=copy.after.allocated_bytes,
         apparent_bytes=min(copy.after.apparent_bytes, MAX_BYTES),
-        is_empty=len(copy.after.entries) == 1,
+        is_empty=not copy.after.is_too_large and all(stat.S_ISDIR(e.mode) for e in copy.after.entries.values()),
     )

@@ -18,6 +18,7 @@ from contracts.volumes import VOLUMES
 from diagnostics.why.objects import field
 from skiff.backup import host_paths, manifests, namespace_restore, restore_outcome, served_versions, workload_state
 from skiff.backup.catalog import Consistency
+from skiff.backup.host_path_restore import Content
 from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.backup.repository import Backups
 from skiff.backup.restore_context import RestoreContext
@@ -67,7 +68,7 @@ class Rollback:
         self._namespace = request.context.options.namespace
         self._quota = PodQuota(cluster, self._namespace)
         self._is_new = True
-        #: The host directories that have files now.
+        #: The host directories that exist now.
         self._directories_to_save: list[host_paths.Directory] = []
         self._applied: list[Step] = []
         self.lines: list[str] = []
@@ -139,9 +140,9 @@ class Rollback:
         lines = []
         for entry in self._data.directories:
             request = host_directories.request_for(self._manifest, entry)
-            if has_files := await host_directories.check(request, self._cluster):
+            if (content := await host_directories.check(request, self._cluster)) != Content.MISSING:
                 self._directories_to_save += host_paths.in_backup([entry])
-            lines.append(f"restore {host_directories.describe(request, has_files)}")
+            lines.append(f"restore {host_directories.describe(request, content)}")
         return lines
 
     async def _check(self, steps: Sequence[Step]) -> None:
@@ -221,7 +222,7 @@ class Rollback:
         saved = await asyncio.to_thread(Backups(accesses, self._cluster.report).find, identifier)
         if saved.namespace != self._namespace or not saved.datastore_nodes:
             return [f"backup {identifier} lacks the namespace's objects"]
-        volumes = [Volume(volume.target.body) for volume in self._data.volumes if volume.target is not volume.source]
+        volumes = [Volume(v.target.body) for v in self._data.volumes if v.target.name in self._data.to_save]
         # A volume that the interrupted run has created had no state to save.
         volumes = [v for v in volumes if is_fresh or v.uid in self._progress.volumes]
         needed = {v.name: (f"PVC {v.claim}", self._data.to_save[v.name]) for v in volumes}

@@ -16,6 +16,7 @@ from skiff.backup.catalog import NodeBackup
 from skiff.backup.records import Record, RepositoryState
 from skiff.backup.repository import Repository, cluster_id_of, prune_lock
 from skiff.backup.restic import QUARANTINE
+from skiff.backup.restic_output import Damage
 from skiff.backup.retention import AppliedRetention, RetentionPolicy
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
@@ -60,6 +61,8 @@ class RepositoryWriter:
         #: The repositories that have failed their check, and those that had to be repaired.
         self._unchecked: set[str] = set()
         self.repaired: set[str] = set()
+        #: False while an application waits for the backup. Then a sound structure suffices.
+        self.reads_data = True
 
     def prepare(self, worker: str, interval: float) -> set[str]:
         """Checks a repository before a backup. Returns the IDs of its snapshots.
@@ -77,6 +80,8 @@ class RepositoryWriter:
         is_size_known = not any(part.volumes_snapshot for part in parts)
         state.plan(sum(sizes.values()) if is_size_known else catalog.MAX_BYTES, interval, now)
         try:
+            if not self.reads_data and restic.check(lock=False) == Damage():
+                return {snapshot["id"] for snapshot in snapshots}
             if repaired := repository_check.check_and_repair(restic, state, now, self._report):
                 self.repaired.add(worker)
                 self.problems.append(

@@ -25,7 +25,7 @@ from component_base.durability import make_directories, sync_directory, write_pr
 from component_base.file_locks import file_lock
 from component_base.logs import escape_control_chars
 from component_base.safe_paths import open_beneath, remove_tree
-from skiff.backup import restic_output, storage_variables, worker_passwords
+from skiff.backup import pipes, restic_output, storage_variables, worker_passwords
 from skiff.backup.disk_reserve import DiskReserve, NoSpaceError
 from skiff.backup.restic_output import Damage
 from skiff.errors import CommandError
@@ -306,14 +306,18 @@ class Restic:
 
     def ctimes(self, snapshot: str) -> dict[str, int]:
         """Returns the ctime in microseconds of everything in a snapshot, by `restic_output.listed_name`."""
-        nodes = map(orjson.loads, self._run("ls", "--json", "--no-lock", snapshot).stdout.splitlines()[1:])
+        nodes = self._list(snapshot)
         epoch, unit = datetime.fromtimestamp(0, UTC), timedelta(microseconds=1)
         return {node["path"]: (datetime.fromisoformat(node["ctime"]) - epoch) // unit for node in nodes}
 
     def size(self, snapshot: str, name: str) -> int:
         """Returns the bytes in the files below an entry of a snapshot's root."""
-        lines = self._run("ls", "--json", "--no-lock", "--recursive", snapshot, f"/{name}").stdout.splitlines()
-        return sum(orjson.loads(line).get("size", 0) for line in lines)
+        return sum(node.get("size", 0) for node in self._list("--recursive", snapshot, f"/{name}"))
+
+    def _list(self, *arguments: str) -> Iterator[dict[str, Any]]:
+        with pipes.output_of(partial(self.write_output, ("ls", "--json", *arguments)), ValueError) as stream:
+            stream.readline()  # the snapshot
+            yield from map(orjson.loads, stream)
 
     @cached_property
     def restores_holes(self) -> bool:

@@ -420,7 +420,8 @@ def _name_host_directories(context: RestoreContext) -> None:
     for entry in entries:
         if entry.node != context.source.node or entry.label in context.options.skip_volumes or entry.empty:
             continue
-        if context.has_host_files(context, entry):
+        # On a new host, its files may be those of a fresh checkout.
+        if not (context.plan and context.plan.is_new_incarnation) and context.has_host_files(context, entry):
             context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
         elif entry.snapshot:
             missing.append(entry)
@@ -428,7 +429,7 @@ def _name_host_directories(context: RestoreContext) -> None:
             context.problems.append(f"{entry.label} is not in this backup; `skiff restore --host-path` finds another")
     if missing:
         command = restore_source.host_path_command(context, missing)
-        context.problems.append(f"its host directories are missing; before their pods start, run `{command}`")
+        context.problems.append(f"its host directories are not restored; before their pods start, run `{command}`")
 
 
 def _apply(context: RestoreContext) -> None:

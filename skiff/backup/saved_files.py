@@ -8,13 +8,14 @@ import os
 import tarfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from functools import cached_property, partial
 from typing import IO
 
 import msgspec
 from msgspec.structs import replace
 
+from skiff.backup import pipes
 from skiff.backup.capture import scan
 from skiff.backup.capture.changes import FILES, PATHS
 from skiff.backup.catalog import VolumeBackup
@@ -167,26 +168,8 @@ class SavedFiles:
         """Reads all files, and checks that none is missing."""
         self.read_directory("", lambda *_: None)
 
-    @contextmanager
-    def _stream(self, *arguments: str) -> Iterator[IO[bytes]]:
-        """Yields restic's output. If the caller stops early, restic ends by SIGPIPE."""
-        reader, writer = os.pipe()
-
-        def run() -> None:
-            try:
-                self._restic.write_output(arguments, writer)
-            finally:
-                os.close(writer)
-
-        with ThreadPoolExecutor(1) as thread:
-            result = thread.submit(run)
-            try:
-                with open(reader, "rb", CHUNK_BYTES) as stream:
-                    yield stream
-            except tarfile.TarError:
-                result.result()  # it says why the archive is cut off
-                raise
-            result.result()
+    def _stream(self, *arguments: str) -> AbstractContextManager[IO[bytes]]:
+        return pipes.output_of(partial(self._restic.write_output, arguments), tarfile.TarError)
 
 
 def _members(stream: IO[bytes]) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]:

@@ -144,6 +144,7 @@ class _Backup:
         self._schedule = planned
         self._location = str(access)
         self._writer = repository_lease.new_writer(cluster, access)
+        self._writer.reads_data = selection is None
         incarnation = node_state.load(cluster.layout).incarnation
         self._request = PartRequest(self._writer.cluster_id, incarnation, repository_lease.run_id(operation.object))
         self._part_writer = PartWriter(cluster, self._writer, planned, self._request, operation.report)

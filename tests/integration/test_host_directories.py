@@ -1,0 +1,126 @@
+"""Host directories on an untidy host, with real mounts and a repository in memory."""
+
+import errno
+import os
+import shutil
+import struct
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from apimachinery import Obj
+from component_base import privileges
+from component_base.durability import write_private
+from skiff.node.host import mounts
+from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
+
+
+@pytest.fixture
+def app(tmp_path: Path) -> Path:
+    for name in ("db/file", "file"):
+        write_private(tmp_path / "app" / name, b"saved")
+    return tmp_path / "app"
+
+
+@pytest.fixture
+def node(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch, app: Path) -> FakeNode:
+    """Has a backup of `app`."""
+    if not privileges.can_mount():
+        pytest.skip("needs root")
+    node = FakeNode(tmp_path_factory.mktemp("node"), monkeypatch)
+    monkeypatch.setattr("skiff.storage.host_directories.Restic", lambda *_, **__: node.restic)
+    monkeypatch.setattr("skiff.backup.host_path_restore.sync_filesystem", lambda _: None)
+    node.skiff(f"backup schedule set --include-path={app}")
+    return node
+
+
+def test_the_owner_of_the_parent_cannot_redirect_the_download(node: FakeNode, app: Path) -> None:
+    def restore(snapshot: str, names: Sequence[str], target: Path) -> object:
+        target = target.resolve()  # as for the real restic
+        [work] = app.parent.glob(".skiff-replaced-*")
+        work.rename(app.parent / "moved")
+        work.mkdir()
+        return original(snapshot, names, target)
+
+    original, node.restic.restore_readable = node.restic.restore_readable, restore
+    node.skiff(f"restore --host-path={app} --yes")
+    assert not list(app.parent.glob(".skiff-replaced-*/*"))
+
+
+def test_restored_files_do_not_inherit_the_acl_of_the_parent(node: FakeNode, app: Path) -> None:
+    # Tag, permissions and ID for the owner, user 70, the group, the mask and others.
+    entries = (1, 7, -1), (2, 7, 70), (4, 0, -1), (16, 7, -1), (32, 0, -1)
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+    os.setxattr(app.parent, "system.posix_acl_default", acl)
+    node.skiff(f"restore --host-path={app} --yes")
+    assert "system.posix_acl_access" not in os.listxattr(app / "file")
+
+
+def test_a_failed_exchange_is_undone(node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def rename(source: Path, target: Path) -> None:
+        if source.name == "immutable":
+            raise PermissionError(errno.EPERM, "Operation not permitted")
+        os.replace(source, target)
+
+    names = "db/file", "file", "immutable"
+    for name in names:
+        (app / name).write_text("new")
+    monkeypatch.setattr(os, "rename", rename)
+    node.skiff(f"restore --host-path={app} --yes", 1)
+    assert {(app / name).read_text() for name in names} == {"new"}
+    assert os.listdir(app.parent) == ["app"]
+
+
+def test_the_download_of_a_killed_restore_is_removed(node: FakeNode, app: Path) -> None:
+    [name] = (volume.name for volume in node.backups[-1].volumes if volume.hostPath)
+    (work := app.parent / ".skiff-replaced-1-app").mkdir(0o700)
+    for path in (f"download/{name}/file", "files/file"):
+        write_private(work / path, b"left")
+    node.skiff(f"restore --host-path={app} --yes")
+    assert sorted(work.rglob("*")) == [work / "files", work / "files/file"]
+
+
+def writer(path: Path, *claims: str, namespace: str = "shop") -> Obj:
+    pod = shop_pod(*claims)
+    pod["metadata"]["namespace"], pod["spec"]["nodeName"] = namespace, "a"
+    pod["spec"]["volumes"].append({"name": "host", "hostPath": {"path": str(path)}})
+    pod["spec"]["containers"][0]["volumeMounts"].append({"name": "host"})
+    return pod
+
+
+def test_a_volume_behind_a_link_does_not_count_as_included(node: FakeNode, app: Path) -> None:
+    write_private(app.parent / "disk/photo", b"saved")
+    (app / "library").symlink_to("../disk")
+    node.pods = [writer(app / "library"), writer(app / "db")]
+    [problem] = node.back_up()
+    assert f"--include-path a:{app}/library`" in problem
+    node.skiff(f"backup schedule set --include-path={app}/library")
+    assert "warning" not in node.skiff("backup schedule run")
+    shutil.rmtree(app)
+    assert "alone first" in node.skiff(f"restore --host-path={app} --host-path={app}/library --yes", 1)
+
+
+def test_a_pod_that_uses_it_through_a_link_prevents_the_restore(
+    node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (app.parent / "alias").symlink_to("app")
+    node.pods = [writer(app.parent / "alias/db")]
+    monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of the pod"])
+    assert "pod shop/app uses" in node.skiff(f"restore --host-path={app} --yes", 1)
+
+
+def test_it_is_captured_with_the_pvc_of_its_application(node: FakeNode, app: Path) -> None:
+    node.pods = [writer(app.parent, namespace="files"), writer(app / "db", "data")]
+    node.back_up()
+    assert {volume.label for volume in node.backups[-1].volumes if volume.group} == {f"a:{app}", "shop/data"}
+
+
+def test_empty_directories_do_not_pass_for_its_files(node: FakeNode, app: Path) -> None:
+    restore = "restore --volumes-only --keep-volumes"
+    (app / "file").unlink()
+    assert "keeps its present files" in node.skiff(restore)
+    (app / "db/file").unlink()
+    assert "host directories are missing" in node.skiff(restore, 3)
+    node.back_up()
+    node.skiff(restore)

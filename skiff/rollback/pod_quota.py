@@ -32,7 +32,7 @@ _POD_CREATORS = (
 )  # fmt: skip
 
 
-class Progress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class Progress(msgspec.Struct, frozen=True, kw_only=True):
     #: The control-plane node that runs the rollback, and the ID of the backup that it goes to.
     node: str
     target: str

@@ -245,7 +245,12 @@ def test_pods_that_got_past_the_quota_are_no_success(site: Site) -> None:
 def test_forged_progress_is_not_trusted(site: Site, has_started: bool) -> None:
     """The output would otherwise suggest deleting a backup of the whole cluster."""
     site.back_up()
-    progress = {"node": "control", "target": site.backups[0].id, "saved": site.backups[0].id, "hasStarted": has_started}
+    progress = {
+        "node": "control",
+        "target": site.backups[0].id,
+        "saved": site.backups[0].id,
+        "has_started": has_started,
+    }
     metadata = {"annotations": {"backup.skiff.dev/rollback": json.dumps(progress)}}
     site.cluster.apply(obj("ResourceQuota", "skiff-rollback", metadata))
     assert "backup delete" not in changes_nothing(site)

@@ -135,6 +135,8 @@ class OperationStatus(JsonStruct, frozen=True):
 
 class Operation(JsonStruct, frozen=True, kw_only=True):
     collection: ClassVar[str]
+    #: An operation that keeps killing its coordinator fails.
+    max_attempts: ClassVar[int] = 3
     metadata: Meta
     #: The progress and the result, which the coordinator writes.
     status: OperationStatus = OperationStatus()

@@ -18,8 +18,8 @@ from skiff.node.host.preflight import Finding
 #: The check behind "this node has not reported".
 REPORT_CHECK = "report"
 OVERFLOW_CHECK = "overflow"
-#: They name nodes, but no node's loss makes them fail.
-_INDEPENDENT_CHECKS = ("version skew", "orphaned volumes", "notifications")
+#: They name nodes, but a node's return does not resolve them.
+_INDEPENDENT_CHECKS = ("version skew", "orphaned volumes", "notifications", "maintenance")
 #: These limits keep the list well below the size limit of a ConfigMap.
 MAX_PROBLEMS = 100
 MAX_PER_SOURCE = 20

@@ -19,6 +19,7 @@ from component_base.suggested_commands import shell_command
 from contracts import bootstrap_tokens, local_path_volumes, revocations, sized_volumes, stored_volumes
 from contracts.incarnation import ID_KEY, RESUME_COMMAND, SUSPENDED_NOTICE
 from contracts.local_path_volumes import node_affinity_for
+from contracts.maintenance import CORDON_ANNOTATION, cordoned_by
 from contracts.pod_network import PEER_PREFIX
 from contracts.revocations import Revocation, RevocationList
 from contracts.storage_operations import GROUP, Phase
@@ -37,7 +38,9 @@ _TOKENS = f"/registry/secrets/kube-system/{bootstrap_tokens.PREFIX}"
 _SHARED_KEYS = f"/registry/secrets/kube-system/{shared_keys.PREFIX}"
 _NODES = "/registry/minions/"
 _VOLUMES = "/registry/persistentvolumes/"
-_OPERATIONS = f"/registry/{GROUP}/clusterbackups/", f"/registry/{GROUP}/volumetransfers/"
+_OPERATIONS = [
+    f"/registry/{GROUP}/{plural}/" for plural in ("clusterbackups", "volumetransfers", "clustermaintenances")
+]
 _NODE_USER = "system:node:"
 _REVOCATIONS = f"/registry/configmaps/{revocations.NAMESPACE}/{revocations.NAME}"
 
@@ -175,10 +178,18 @@ class _Editor:
             self._write(key, node)
 
     async def end_storage_operations(self) -> None:
-        """Deletes the backups and transfers that were in progress, so that none runs again."""
+        """Deletes the operations that were in progress, so that none runs again, and undoes their cordons."""
+        ended = set()
         for key in self._keys(*_OPERATIONS):
-            if not Phase(((await self._read(key)).get("status") or {}).get("phase", Phase.PENDING)).is_final:
+            operation = await self._read(key)
+            if not Phase((operation.get("status") or {}).get("phase", Phase.PENDING)).is_final:
+                ended.add(operation.get("metadata", {}).get("uid"))
                 del self.values[key]
+        for key in self._keys(_NODES):
+            if cordoned_by(node := await self._read(key)) in ended:
+                del node["metadata"]["annotations"][CORDON_ANNOTATION]
+                node["spec"].pop("unschedulable", None)
+                self._write(key, node)
 
     async def hold_volumes(self) -> None:
         """Unlocks the volumes, and holds them until the nodes have reported: one may have moved since the backup."""

@@ -1,4 +1,4 @@
-"""`skiff node`: removes nodes and recovers from lost quorum."""
+"""`skiff node`: reboots and removes nodes, and recovers from lost quorum."""
 
 import asyncio
 import re
@@ -9,11 +9,13 @@ import click
 from apimachinery.conditions import is_condition_true
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
+from contracts.maintenance import MaintenanceSpec
 from contracts.volume_records import how_to_rescue
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
 from skiff.backup import inventory
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
+from skiff.commands.maintenance import DRY_RUN, TIMEOUT, run_maintenance
 from skiff.commands.token import call_api, require_control_plane
 from skiff.errors import CommandError
 from skiff.node import workflow
@@ -36,9 +38,37 @@ then `skiff certs rotate-encryption-key`, and replace the contents of all Secret
 any repository whose password it had, or the next backup gives it the new keys."""
 
 
-@click.group(short_help="Remove nodes, or recover from lost quorum.")
+@click.group(short_help="Reboot or remove nodes, or recover from lost quorum.")
 def node() -> None:
     """Manage the cluster's nodes. Run this on a control-plane node."""
+
+
+@node.command("reboot")
+@STATE_DIR
+@click.argument("names", nargs=-1, metavar="[NAME]...")
+@click.option("--all", "all_nodes", is_flag=True, help="Reboot every node.")
+@click.option("--disable-eviction", is_flag=True, help="Stop pods even if a PodDisruptionBudget forbids it.")
+@TIMEOUT
+@DRY_RUN
+@YES
+def node_reboot(
+    state_dir: Path,
+    names: tuple[str, ...],
+    all_nodes: bool,
+    disable_eviction: bool,
+    timeout: int,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    """Drain and reboot nodes one at a time, control plane first.
+
+    Prints the plan and saves the datastore. Pods with local volumes stop in place. The next node follows when this one
+    and the workloads are healthy again. The operation stops at the first failure, and survives the reboot of this node.
+    """
+    if all_nodes == bool(names):
+        raise click.UsageError("pass either --all or the names of nodes")
+    request = MaintenanceSpec("Reboot", names, timeoutSeconds=timeout, disableEviction=disable_eviction)
+    run_maintenance(state_dir, request, (), dry_run, yes)
 
 
 @node.command("reset-quorum")

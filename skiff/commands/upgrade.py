@@ -1,4 +1,4 @@
-"""`skiff upgrade`: upgrades a running node to this version of skiff."""
+"""`skiff upgrade`: upgrades a running node to this version of skiff, or all nodes."""
 
 import asyncio
 import subprocess
@@ -8,7 +8,9 @@ import click
 
 from component_base import subprocesses
 from component_base.clock import Clock, SystemClock
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from contracts.maintenance import DEFAULT_TIMEOUT_SECONDS, MaintenanceSpec
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
+from skiff.commands.maintenance import DRY_RUN, TIMEOUT, run_maintenance
 from skiff.node import workflow
 from skiff.node.config import component_processes, protections, settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -19,14 +21,35 @@ from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.supervisor import launch, unit_membership
 
 
-@click.command(short_help="Upgrade the running node to this version.")
+@click.command(short_help="Upgrade this node, or all nodes.")
 @STATE_DIR
-def upgrade(state_dir: Path) -> None:
+@click.argument(
+    "packages", nargs=-1, metavar="[PACKAGE]...", type=click.Path(exists=True, dir_okay=False, path_type=Path)
+)
+@click.option("--all", "all_nodes", is_flag=True, help="Upgrade every node, one at a time, control plane first.")
+@TIMEOUT
+@DRY_RUN
+@YES
+def upgrade(
+    state_dir: Path, packages: tuple[Path, ...], all_nodes: bool, timeout: int, dry_run: bool, yes: bool
+) -> None:
     """Upgrade this node's running components to this version of skiff, one at a time.
 
     Install the new version alongside the old one and run its `skiff upgrade` on each control-plane node, then on each
     worker. If a component does not become ready, the upgrade is rolled back. Pods keep running.
+
+    With --all, on a control-plane node, every node is upgraded to the PACKAGE for its architecture, a .deb or tarball,
+    or else to the version that is installed on it. This stops at the first failure.
     """
+    if all_nodes:
+        run_maintenance(state_dir, MaintenanceSpec("Upgrade", (), timeoutSeconds=timeout), packages, dry_run, yes)
+    elif packages or dry_run or timeout != DEFAULT_TIMEOUT_SECONDS:
+        raise click.UsageError("PACKAGE, --dry-run and --timeout need --all")
+    else:
+        _upgrade_this_node(state_dir)
+
+
+def _upgrade_this_node(state_dir: Path) -> None:
     preflight.require_root("upgrading needs root")
     clock = SystemClock()
     layout = Layout.of(state_dir)

@@ -130,8 +130,8 @@ def next_nodes(
     return tuple(pending[: 1 if pending[0] in control_plane else math.ceil(len(workers) / WORKER_BATCHES)])
 
 
-def sign(message: Rotation | Progress, layout: Layout) -> str:
-    """Returns the message as a JWS, signed with the key of the cluster CA."""
+def sign(message: msgspec.Struct, layout: Layout) -> str:
+    """Returns the message as a JWS, signed with the key of the cluster CA. It is valid only for its class name."""
     claims = {type(message).__name__: msgspec.to_builtins(message)}
     return jwt.sign(claims, jwt.load_private_key(layout.pki / "ca.key"))
 

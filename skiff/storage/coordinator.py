@@ -2,13 +2,15 @@
 
 import logging
 import sys
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 
 import msgspec
 
+from apimachinery import Obj
 from component_base import logs
-from contracts.storage_operations import BACKUPS, ClusterBackup, VolumeTransfer
+from contracts.storage_operations import ClusterBackup, VolumeTransfer
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.storage import cluster_backup, transfer
@@ -18,22 +20,27 @@ from skiff.storage.operation import ClaimedOperation
 log = logging.getLogger(__name__)
 
 
-async def _coordinate(path: str, identity: str, cluster: Cluster) -> list[str]:
-    body = await cluster.find(path)
-    if body is None or body["status"].get("coordinator") != identity:
-        return []
-    if path.startswith(BACKUPS):
+async def _coordinate(cluster: Cluster, body: Obj) -> list[str]:
+    if body["kind"] == ClusterBackup.__name__:
         return await cluster_backup.coordinate(ClaimedOperation(cluster, msgspec.convert(body, ClusterBackup)))
     operation = ClaimedOperation(cluster, msgspec.convert(body, VolumeTransfer))
     return await transfer.coordinate(operation)
 
 
-def main() -> None:
+def main(coordinate: Callable[[Cluster, Obj], Awaitable[list[str]]] = _coordinate) -> None:
+    """Passes the claimed object to `coordinate`, and logs the problems that it returns."""
     state, path, identity = sys.argv[1:]
     name = path.rpartition("/")[2]
     logs.setup("storage", 0)
+
+    async def run_if_claimed(cluster: Cluster) -> list[str]:
+        body = await cluster.find(path)
+        if body is None or body["status"].get("coordinator") != identity:
+            return []
+        return await coordinate(cluster, body)
+
     try:
-        problems = run(Layout.of(Path(state)), partial(log.info, "%s: %s", name), partial(_coordinate, path, identity))
+        problems = run(Layout.of(Path(state)), partial(log.info, "%s: %s", name), run_if_claimed)
     except (CommandError, OSError) as error:
         problems = [str(error)]
     for problem in problems:

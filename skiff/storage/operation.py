@@ -1,8 +1,9 @@
-"""A coordinator's claim on a ClusterBackup or VolumeTransfer. Each write to the object checks that it still has it."""
+"""A coordinator's claim on an operation, such as a backup. Each write to the object checks that it still has it."""
 
 import asyncio
 import secrets
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
 import httpx
@@ -20,8 +21,6 @@ from kubeclient.rest import JSON_PATCH
 from skiff.errors import CommandError
 from skiff.storage.cluster import Cluster
 
-#: An operation that keeps killing its coordinator fails.
-MAX_ATTEMPTS = 3
 #: What ends an operation as Failed. Cancellation is Ctrl-C.
 FAILURES = CommandError, StatusError, httpx.TransportError, OSError, asyncio.CancelledError
 T = TypeVar("T")
@@ -44,11 +43,12 @@ class ClaimedOperation(Generic[AnyOperation]):
 
     @classmethod
     async def create(
-        cls, cluster: Cluster, kind: type[AnyOperation], spec: JsonStruct, prefix: str
+        cls, cluster: Cluster, kind: type[AnyOperation], spec: JsonStruct, prefix: str = "", name: str = ""
     ) -> "ClaimedOperation[AnyOperation]":
         """Creates an operation that this process coordinates. Raises CommandError, StatusError, TransportError."""
         status = OperationStatus(Phase.RUNNING, coordinator=f"{cluster.node_name}/{secrets.token_hex(4)}", attempts=1)
-        body = api.manifest(kind, spec, generateName=f"{prefix}-", finalizers=[api.FINALIZER]) | {"status": status}
+        naming = {"name": name} if name else {"generateName": f"{prefix}-"}
+        body = api.manifest(kind, spec, **naming, finalizers=[api.FINALIZER]) | {"status": status}
         if await cluster.find(f"{kind.collection}?limit=1") is None:
             raise CommandError(f"the API lacks {api.GROUP}; run `skiff upgrade`, or `skiff up`, on this node")
         created = await cluster.client.create(kind.collection, body)
@@ -62,16 +62,34 @@ class ClaimedOperation(Generic[AnyOperation]):
 
     async def supervise(self, work: Awaitable[T]) -> T:
         """Sends heartbeats during `work`. Cancels it, and raises CommandError, if the object is deleted."""
+        limit = self.object.max_attempts
 
         async def send_heartbeats() -> None:
             while self.status.phase == Phase.SWITCHING or not self.object.metadata.deletionTimestamp:
-                if self.status.phase != Phase.SWITCHING and self.status.attempts > MAX_ATTEMPTS:
-                    raise CommandError(f"it was interrupted {MAX_ATTEMPTS} times; see `skiff logs supervisor`")
+                if self.status.phase != Phase.SWITCHING and self.status.attempts > limit:
+                    raise CommandError(f"it was interrupted {limit} times; see `skiff logs supervisor`")
                 await self.cluster.clock.sleep(api.HEARTBEAT_SECONDS)
                 await self.write()
             raise CommandError("it was cancelled")
 
         return await wait_for_first(work, send_heartbeats())
+
+    async def keep_claimed(self, cleanup: Awaitable[T]) -> T:
+        """Sends heartbeats during work that a cancelled operation needs too."""
+
+        async def send_heartbeats() -> None:
+            while True:
+                await self.cluster.clock.sleep(api.HEARTBEAT_SECONDS)
+                await self.write()
+
+        return await wait_for_first(cleanup, send_heartbeats())
+
+    async def release(self) -> None:
+        """Lets a supervisor claim the operation at once. If this fails, one does so after TAKEOVER_SECONDS."""
+        path = "/status/coordinator"
+        steps = [{"op": "test", "path": path, "value": self.status.coordinator}, {"op": "remove", "path": path}]
+        with suppress(StatusError, httpx.TransportError):
+            await self.cluster.client.patch(self.object.path, steps, JSON_PATCH)
 
     async def write(self, **changes: Any) -> None:
         """Changes fields of the status. A final phase releases the object."""

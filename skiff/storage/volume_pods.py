@@ -40,7 +40,7 @@ async def check_stoppable(cluster: Cluster, volumes: Sequence[Volume], evict: bo
     for pod in pods:
         if controller_of(pod) is None:
             raise CommandError(f"pod {pod_key(pod)} has no controller that would create it again; delete it first")
-        await _delete(cluster, pod, evict, {"dryRun": ["All"]})
+        await delete_pod(cluster, pod, evict, {"dryRun": ["All"]})
     if evict and len(pods) > 1:
         await _check_budgets(cluster, pods)
 
@@ -66,7 +66,7 @@ async def stop(cluster: Cluster, volumes: Sequence[Volume], evict: bool, report:
         for pod in pods:
             if not pod["metadata"].get("deletionTimestamp"):
                 report(f"stopping pod {pod_key(pod)}")
-                await _delete(cluster, pod, evict, {})
+                await delete_pod(cluster, pod, evict, {})
         grace = max(pod["spec"].get("terminationGracePeriodSeconds", 0) for pod in pods)
         if cluster.clock.monotonic() - started > min(grace, MAX_GRACE_SECONDS) + STOP_SECONDS:
             raise CommandError(f"pod {pod_key(pods[0])} does not stop; see `skiffctl why`")
@@ -77,7 +77,7 @@ async def delete_misplaced(cluster: Cluster, volumes: Sequence[Volume], previous
     """Force-deletes the pods on the node that the volumes have left, which also ends their endpoints."""
     for pod in await list_active(cluster, volumes):
         if pod["spec"].get("nodeName") == previous_node != volumes[0].node:
-            await _delete(cluster, pod, False, {"gracePeriodSeconds": 0})
+            await delete_pod(cluster, pod, False, {"gracePeriodSeconds": 0})
 
 
 async def wait_until_ready(cluster: Cluster, volumes: Sequence[Volume], seconds: float) -> str:
@@ -96,7 +96,8 @@ async def wait_until_ready(cluster: Cluster, volumes: Sequence[Volume], seconds:
         await cluster.clock.sleep(2 * POLL_SECONDS)
 
 
-async def _delete(cluster: Cluster, pod: Obj, evict: bool, options: Obj) -> None:
+async def delete_pod(cluster: Cluster, pod: Obj, evict: bool, options: Obj) -> None:
+    """Evicts or deletes exactly this pod, if it still exists. `options` are DeleteOptions. Raises CommandError."""
     metadata = {key: pod["metadata"][key] for key in ("namespace", "name")}
     path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}"
     options = options | {"preconditions": {"uid": pod["metadata"]["uid"]}}

@@ -25,6 +25,7 @@ ASKED_FOR = {
     "SKIFF_TEST_AUTOSCALING": "test_autoscaling.py",
     "SKIFF_TEST_BACKUP": "test_disaster_recovery.py",
     "SKIFF_TEST_TRANSFERS": "test_volume_transfers.py",
+    "SKIFF_TEST_MAINTENANCE": "test_maintenance.py",
     "SKIFF_TEST_SIZED": "test_sized_volumes.py",
     "SKIFF_TEST_HELD_VOLUMES": "test_held_volumes.py",
     "SKIFF_TEST_LOST_VOLUMES": "test_lost_volumes.py",

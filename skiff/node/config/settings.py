@@ -149,6 +149,7 @@ class Layout:
             self.helm_scratch,
             self.protections,
             self.alerts,
+            self.maintenance,
             self.clock_history,
             self.network_backend,
             self.restore_staging,
@@ -218,6 +219,15 @@ class Layout:
     def alerts(self) -> Path:
         """A copy of the notification settings, for when the API is unavailable."""
         return self.state / "alerts.json"
+
+    @property
+    def maintenance(self) -> Path:
+        """The directory for this node's job in a reboot or upgrade of all nodes, and for its package."""
+        return self.state / "maintenance-job"
+
+    @property
+    def maintenance_backups(self) -> Path:
+        return self.auto_backups / "before-maintenance"
 
     @property
     def clock_history(self) -> Path:

@@ -13,3 +13,21 @@ def prune() -> None:
     prefix = Path(sys.prefix)
     if prefix.parent == DIRECTORY and (prefix / "setup").exists():
         subprocesses.run([str(prefix / "setup"), "prune"], check=False)  # it prints its errors, which only cost space
+
+
+def version_of(python: str) -> str:
+    """Returns the installed version that an interpreter belongs to; "" for a clone or a virtual environment."""
+    prefix = Path(python).parent.parent
+    return prefix.name if prefix.parent == DIRECTORY else ""
+
+
+def current() -> str:
+    """Returns the version of the commands on PATH, or ""."""
+    link = DIRECTORY / "current"
+    return link.resolve().name if link.exists() else ""
+
+
+def revert_to(version: str) -> None:
+    """Makes an installed version that of the commands on PATH again, and deletes the unused ones. Raises OSError."""
+    for arguments in (("install", ""), ("prune",)):
+        subprocesses.run([str(DIRECTORY / version / "setup"), *arguments], check=False)

@@ -72,12 +72,22 @@ def check_mounts(layout: Layout) -> None:
 
 
 def missing_mounts(layout: Layout) -> list[str]:
-    """Returns the required mount points that are not mounted. Without a record, /etc/fstab says which are required."""
+    """Returns the required mount points that are not mounted."""
+    required = required_mounts(layout)
+    return sorted(set(required) - set(_data_mounts(layout, required)))
+
+
+def required_mounts(layout: Layout) -> list[str]:
+    """Returns the mount points without which the node does not start. Without a record, /etc/fstab says which."""
     recorded = created_resources.names(layout, created_resources.REQUIRED_MOUNT)
     required = [point for point in recorded if not _is_deleted_volume(layout, Path(point))]
     if not created_resources.exists(layout):
-        required = _holding_data(layout, mount_table.fstab_mount_points(read_text_or_empty(FSTAB)))
-    return sorted(set(required) - set(_data_mounts(layout, required)))
+        required = _holding_data(layout, fstab_mounts())
+    return required
+
+
+def fstab_mounts() -> list[str]:
+    return list(mount_table.fstab_mount_points(read_text_or_empty(FSTAB)))
 
 
 def _is_deleted_volume(layout: Layout, point: Path) -> bool:

@@ -78,6 +78,12 @@ def install(layout: Layout, directory: Path = UNIT_DIRECTORY, *, enable: bool = 
             _systemctl("daemon-reload")
 
 
+def unit_python(directory: Path = UNIT_DIRECTORY) -> Path | None:
+    """Returns the interpreter that the installed unit starts. Raises OSError."""
+    found = re.search(r'^ExecStart="?(.*?)"? -m skiff ', (directory / UNIT).read_text(), re.MULTILINE)
+    return Path(found[1].replace("%%", "%").replace("$$", "$")) if found else None
+
+
 def refresh(layout: Layout, directory: Path = UNIT_DIRECTORY) -> bool:
     """Updates an installed unit for a new template, other disks or a moved installation. Returns whether it changed.
 
@@ -85,8 +91,7 @@ def refresh(layout: Layout, directory: Path = UNIT_DIRECTORY) -> bool:
     """
     if not is_installed(layout, directory):
         return False
-    found = re.search(r'^ExecStart="?(.*?)"? -m skiff ', (directory / UNIT).read_text(), re.MULTILINE)
-    python = Path(found[1].replace("%%", "%").replace("$$", "$")) if found else None
+    python = unit_python(directory)
     if python is None or (python.exists() and python.parent != Path(sys.executable).parent):
         return False
     changed = write_file(

@@ -1,4 +1,4 @@
-"""Claims ClusterBackups and VolumeTransfers that have no live coordinator, and starts a process for each.
+"""Claims backups, transfers, reboots and upgrades that have no live coordinator, and starts a process for each.
 
 All control-plane nodes compete by compare-and-swap. An idle cluster runs no such process.
 """
@@ -21,6 +21,7 @@ from component_base.clock import Clock
 from component_base.privileges import set_oom_score_adj
 from component_base.tasks import wait_at_most, wait_for_first
 from contracts import storage_operations as api
+from contracts.maintenance import MAINTENANCES
 from contracts.storage_operations import Phase
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.paths import path_segment
@@ -36,6 +37,12 @@ MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 2.0, 15.0
 MAX_REPLICATIONS = 3
 #: How long a node without the current credentials leaves a backup to the others. Earlier versions wait longer.
 NO_CREDENTIALS_SECONDS = 12.0
+#: The module that runs the operations of each collection.
+COORDINATORS = {
+    api.BACKUPS: "skiff.storage.coordinator",
+    api.TRANSFERS: "skiff.storage.coordinator",
+    MAINTENANCES: "skiff.maintenance.coordinator",
+}
 
 
 class StorageWatch:
@@ -60,7 +67,7 @@ class StorageWatch:
                     # Read for each connection, since a rotation replaces it.
                     config = KubeConfig.load(self._layout.super_admin_kubeconfig)
                     async with RestClient(config, "skiff-supervisor", self._clock) as client:
-                        watches = (self._watch(client, collection) for collection in (api.BACKUPS, api.TRANSFERS))
+                        watches = (self._watch(client, collection) for collection in COORDINATORS)
                         await wait_for_first(*watches, self._dispatch(client))
                     backoff.reset()
                 except failures(KubeConfigError, msgspec.MsgspecError) as error:
@@ -121,7 +128,8 @@ class StorageWatch:
         status = {"phase": phase, "coordinator": identity, "attempts": previous.get("attempts", 0) + 1}
         await client.patch(path, {"metadata": metadata, "status": status}, MERGE_PATCH)
         self._kill(path)
-        command = subprocesses.python_command("skiff.storage.coordinator", str(self._layout.state), path, identity)
+        module = COORDINATORS[path.rpartition("/")[0]]
+        command = subprocesses.python_command(module, str(self._layout.state), path, identity)
         child = self._children[path] = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL)
         set_oom_score_adj(child.pid, 0)
 

@@ -17,6 +17,7 @@ from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.agent.connection import Connection, printable
+from skiff.storage.agent.maintenance import NodeMaintenance
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
 from skiff.storage.agent.volumes import NodeVolumes, Session
@@ -25,7 +26,7 @@ from skiff.storage.protocol import METHODS, UNKNOWN_METHOD, Call, Result
 
 def bind_methods(session: Session) -> dict[str, Callable[..., object]]:
     """Creates the services of a session, and returns their methods by wire name."""
-    services = NodeBackups(session), NodeVolumes(session), Sender(session), Receiver(session)
+    services = NodeBackups(session), NodeVolumes(session), Sender(session), Receiver(session), NodeMaintenance(session)
     return {
         METHODS[function].wire_name: getattr(service, name)
         for service in services

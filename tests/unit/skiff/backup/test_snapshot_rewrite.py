@@ -9,6 +9,7 @@ import pytest
 from apimachinery import Obj
 from contracts import bootstrap_tokens, revocations, stored_volumes
 from contracts.incarnation import ID_KEY, SUSPENDED_KEY
+from contracts.maintenance import CORDON_ANNOTATION
 from contracts.revocations import Revocation, RevocationList
 from contracts.volume_records import REPORTS_ANNOTATION, VolumeRecord
 from skiff.backup import snapshot_rewrite
@@ -104,6 +105,17 @@ async def test_volumes_wait_for_the_nodes_and_no_operation_runs_again(
         record = VolumeRecord.parse(snapshot.get(volumes + node)["metadata"]["annotations"])
         assert (record.transfer, record.stopped, bool(record.hold)) == ("", False, node in held)
         assert snapshot.get(NODES + node)["metadata"]["annotations"][REPORTS_ANNOTATION] == stored_volumes.UNKNOWN
+
+
+async def test_a_reboot_of_the_nodes_does_not_continue_and_leaves_no_cordon(snapshot: Snapshot) -> None:
+    prefix = "/registry/storage.skiff.dev/clustermaintenances/"
+    snapshot.put(prefix + "current", "ClusterMaintenance", metadata={"uid": "running"}, status={"phase": "Running"})
+    for name, owner in (("a", "earlier"), ("b", "running")):
+        metadata = {"name": name, "annotations": {CORDON_ANNOTATION: owner}}
+        snapshot.put(NODES + name, "Node", metadata=metadata, spec={"unschedulable": True})
+    await rewrite()
+    assert not snapshot.values[f"{prefix}current".encode()]
+    assert [snapshot.get(NODES + name)["spec"].get("unschedulable") for name in "ab"] == [True, None]
 
 
 async def test_no_node_deletes_data_by_a_request_from_the_backup(snapshot: Snapshot) -> None:

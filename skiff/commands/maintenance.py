@@ -1,0 +1,66 @@
+"""What `skiff node reboot` and `skiff upgrade --all` share: their options, the plan, its confirmation and progress."""
+
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+
+import click
+
+from component_base.clock import SystemClock
+from contracts.maintenance import DEFAULT_TIMEOUT_SECONDS, DELETE_COMMAND, SHOW_COMMAND, MaintenanceSpec
+from skiff.commands.conventions import ProgressPrinter, fail
+from skiff.commands.token import require_control_plane
+from skiff.node.host import package_files, preflight
+from skiff.storage import cluster
+
+DRY_RUN = click.option("--dry-run", is_flag=True, help="Only print the plan.")
+TIMEOUT = click.option(
+    "--timeout",
+    type=click.IntRange(60, 86_400),
+    default=DEFAULT_TIMEOUT_SECONDS,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long each step may take on each node, such as its restart or the recovery of the workloads.",
+)
+CONTINUES = f"it continues without this command; {SHOW_COMMAND} shows it, and {DELETE_COMMAND} cancels it"
+
+
+def run_maintenance(state_dir: Path, request: MaintenanceSpec, files: Sequence[Path], dry_run: bool, yes: bool) -> None:
+    """Starts an operation, unless the same one is running, and follows it. Exits or raises CommandError on failure."""
+    from skiff.maintenance import submission  # imported lazily: it loads the scheduler
+
+    preflight.require_root(f"the {request.type.lower()} of nodes needs root")
+    layout, _ = require_control_plane(state_dir)
+    report = ProgressPrinter(SystemClock()).report
+    packages = {package_files.read(file): file for file in files}
+    operation = cluster.run(layout, report, submission.find_current)
+    if operation is None or operation.status.phase.is_final:
+        plan = cluster.run(layout, report, partial(submission.read_plan, request, list(packages)))
+        click.echo("\n  ".join(["Plan, one node at a time:", *plan.lines]))
+        if plan.obstacles:
+            fail("\n  ".join(["no node was changed, because:", *plan.obstacles]))
+        if dry_run or not plan.jobs:
+            return
+        if not yes:
+            _confirm()
+        operation = cluster.run(layout, report, partial(submission.submit, plan, packages))
+    else:
+        running = operation.spec
+        title = f"the {running.type.lower()} of {len(running.nodes)} nodes is running already"
+        requested = request.nodes or (cluster.run(layout, report, cluster.Cluster.nodes) if not running.version else ())
+        is_covered = set(requested) <= set(running.nodes) and all(p.version == running.version for p in packages)
+        if dry_run or running.type != request.type or not is_covered:
+            fail(f"{title}; {SHOW_COMMAND} shows it, and {DELETE_COMMAND} cancels it")
+        report(f"{title}, with the options that it was started with")
+    report(CONTINUES)
+    try:
+        cluster.run(layout, report, partial(submission.follow, operation))
+    except KeyboardInterrupt:
+        fail(CONTINUES, 130)
+
+
+def _confirm() -> None:
+    try:
+        click.confirm("Continue?", abort=True)
+    except click.Abort:
+        fail("no node was changed, since this needs confirmation; pass --yes to skip the prompt")

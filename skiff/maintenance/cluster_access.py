@@ -1,0 +1,64 @@
+"""Reads the snapshot, and signs calls to agents. Functions raise CommandError, StatusError or TransportError."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TypeVar
+
+from contracts.volumes import VOLUMES
+from skiff.maintenance.snapshot import Snapshot
+from skiff.node.config import settings
+from skiff.node.health import api, datastore
+from skiff.node.host.preflight import Finding
+from skiff.pki import rotation_record
+from skiff.storage.agent.maintenance import MaintenanceGrant, NodeMaintenance, Verb
+from skiff.storage.agent.maintenance_job import Job
+from skiff.storage.agent_client import Agent
+from skiff.storage.cluster import Cluster
+
+MAX_PARALLEL_NODES = 8
+T = TypeVar("T")
+
+
+async def read_snapshot(cluster: Cluster) -> Snapshot:
+    problem = await control_plane_problem(cluster)  # first, since it may take seconds
+    return Snapshot(
+        nodes=await cluster.nodes(),
+        pods=await cluster.pods(),
+        controllers=[
+            controller | {"kind": kind}
+            for kind in ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet")
+            for controller in await cluster.items(f"/apis/apps/v1/{kind.lower()}s")
+        ],
+        budgets=await cluster.items("/apis/policy/v1/poddisruptionbudgets"),
+        volumes=await cluster.items(VOLUMES),
+        namespaces=await cluster.items("/api/v1/namespaces"),
+        control_plane_problem=problem,
+    )
+
+
+async def control_plane_problem(cluster: Cluster) -> str:
+    """Returns what `skiff status` finds wrong with the datastore's members or the apiservers, or ""."""
+    for check in (datastore.check_datastore, api.check_apiservers):
+        results = [result async for result in check(settings.require(cluster.layout), cluster.layout, cluster.clock)]
+        for result in results:
+            # A single failed apiserver is only a note there.
+            if isinstance(result, Finding) and not result.ok and (result.fatal or check is api.check_apiservers):
+                return f"{result.subject}: {result.detail}"
+    return ""
+
+
+async def sign_grant(cluster: Cluster, agent: Agent, verb: Verb, uid: str, job: Job | None = None) -> str:
+    """Returns the proof for an agent's next call. It names the node that was dialled, which cannot pass it on."""
+    nonce = await agent.call(NodeMaintenance.challenge)
+    return rotation_record.sign(MaintenanceGrant(agent.node, nonce, verb, uid, job), cluster.layout)
+
+
+async def for_each_node(names: Iterable[str], work: Callable[[str], Awaitable[T]]) -> dict[str, T]:
+    """Returns the result of `work` for each node. A few run at a time."""
+    slots = asyncio.Semaphore(MAX_PARALLEL_NODES)
+
+    async def run(name: str) -> tuple[str, T]:
+        async with slots:
+            return name, await work(name)
+
+    return dict(await asyncio.gather(*map(run, names)))

@@ -1,0 +1,242 @@
+"""Decides the next step of a reboot or upgrade. Pure.
+
+A decision is either a new checkpoint or a wait with actions, never both. Actions are idempotent, and a step ends only
+when their effect is observed. So a coordinator can be killed at any point, and another continues from the checkpoint.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from apimachinery import Obj
+from component_base.suggested_commands import shell_command
+from contracts.maintenance import MaintenanceSpec, cordoned_by
+from skiff.maintenance.plan import OVERRIDE
+from skiff.maintenance.snapshot import Snapshot, container_ids, is_serving, is_terminating, key_of, uid_of
+from skiff.storage.agent.connection import printable
+from skiff.storage.agent.maintenance import JobReport
+from skiff.storage.agent.maintenance_job import JobState
+from skiff.storage.cluster import is_ready
+
+#: How long everything must stay healthy before the next node. A pod without a probe is Ready until it crashes.
+MIN_HEALTHY_SECONDS = 10.0
+
+
+class Step(StrEnum):
+    CHECK = "Check"
+    CORDON = "Cordon"
+    DRAIN = "Drain"
+    START = "Start"
+    RESTART = "Restart"
+    VERIFY = "Verify"
+
+
+class MaintenanceCheckpoint(msgspec.Struct, frozen=True, kw_only=True):
+    """All state of an operation. The next version continues from it, so no name changes, not even the class's."""
+
+    #: That of the ClusterMaintenance, so that a copy is invalid in any other object.
+    uid: str
+    spec: MaintenanceSpec
+    finished_nodes: int = 0
+    step: Step = Step.CHECK
+    #: When the step began, and since when all is healthy again, in seconds since the epoch.
+    since: float
+    healthy_since: float | None = None
+    #: By workload, its Ready pods before this node's turn.
+    ready_before: dict[str, int] = {}
+    #: The UIDs of the pods to evict. A replacement that tolerates the cordon is not evicted again.
+    evictions: frozenset[str] = frozenset()
+    #: The node's containers before its reboot. Until its kubelet reports again, the API may call them Ready.
+    stale_containers: frozenset[str] = frozenset()
+    failure: str = ""
+
+    @property
+    def is_over(self) -> bool:
+        return bool(self.failure) or self.finished_nodes == len(self.spec.nodes)
+
+    @property
+    def node(self) -> str:
+        return self.spec.nodes[self.finished_nodes]
+
+    def describe_result(self) -> str:
+        done = "rebooted" if self.spec.type == "Reboot" else f"upgraded to {self.spec.version}"
+        if not self.failure:
+            return f"{done}: {', '.join(self.spec.nodes)}"
+        command = "the same command"
+        if self.spec.type == "Reboot":
+            command = f"`{shell_command('skiff node reboot', *self.spec.nodes[self.finished_nodes :])}`"
+        progress = f"{self.finished_nodes} of {len(self.spec.nodes)} nodes are {done}"
+        return f"stopped at node {self.node}: {self.failure}. {progress}; after fixing this, {command} continues"
+
+
+@dataclass(frozen=True)
+class SetCordon:
+    node: Obj
+    is_cordoned: bool
+
+
+@dataclass(frozen=True)
+class Evict:
+    pod: Obj
+
+
+@dataclass(frozen=True)
+class StartJob:
+    pass
+
+
+Action = SetCordon | Evict | StartJob
+
+
+@dataclass(frozen=True)
+class Wait:
+    #: Completes "waiting for".
+    subject: str
+    actions: tuple[Action, ...] = ()
+
+
+Decision = MaintenanceCheckpoint | Wait
+
+
+def decide(checkpoint: MaintenanceCheckpoint, snapshot: Snapshot, report: JobReport | None, now: float) -> Decision:
+    """Returns what to do next. `report` is the current node's, from before the snapshot; None if it is unreachable."""
+    if report and report.state == JobState.FAILED:
+        return replace(checkpoint, failure=printable(report.error) or "its job has failed")
+    if report and report.state == JobState.MISSING:
+        return replace(checkpoint, failure="it has no record of this operation")
+    turn = _NodeTurn(checkpoint, snapshot, report, now)
+    decision = {
+        Step.CHECK: turn.check,
+        Step.CORDON: turn.cordon,
+        Step.DRAIN: turn.drain,
+        Step.START: turn.start,
+        Step.RESTART: turn.restart,
+        Step.VERIFY: turn.verify,
+    }[checkpoint.step]()
+    # Even if all is well: nobody expects an operation to continue days later, or from an old checkpoint.
+    timeout = checkpoint.spec.timeoutSeconds
+    if abs(now - checkpoint.since) > timeout + MIN_HEALTHY_SECONDS:
+        subject = decision.subject if isinstance(decision, Wait) else f"the step {checkpoint.step}"
+        return replace(checkpoint, failure=f"timed out after {timeout} s waiting for {subject}")
+    return decision
+
+
+@dataclass(frozen=True)
+class _NodeTurn:
+    checkpoint: MaintenanceCheckpoint
+    snapshot: Snapshot
+    report: JobReport | None
+    now: float
+
+    @property
+    def _node(self) -> Obj | None:
+        """None for a control-plane node without pods."""
+        return self.snapshot.nodes.get(self.checkpoint.node)
+
+    @property
+    def _is_reboot(self) -> bool:
+        return self.checkpoint.spec.type == "Reboot"
+
+    def _enter(self, step: Step, **changes: Any) -> MaintenanceCheckpoint:
+        return replace(self.checkpoint, step=step, since=self.now, **changes)
+
+    def check(self) -> Decision:
+        if wait := self._wait_for_nodes():
+            return wait
+        ready = {uid: count for uid, workload in self.snapshot.workloads.items() if (count := workload.ready())}
+        return self._enter(Step.CORDON if self._is_reboot else Step.START, ready_before=ready)
+
+    def cordon(self) -> Decision:
+        if self._node and not self._node["spec"].get("unschedulable"):
+            return Wait("its cordon", (SetCordon(self._node, True),))
+        pods = self.snapshot.drainable_pods(self.checkpoint.node)
+        evictions = frozenset(uid_of(pod) for pod in pods if not self.snapshot.reason_to_stay(pod))
+        return self._enter(Step.DRAIN, evictions=evictions)
+
+    def drain(self) -> Decision:
+        """Evicts one Ready pod of each workload at a time, so that it keeps serving even without a budget."""
+        evicted: dict[str, Obj] = {}
+        terminating = []
+        for pod in self.snapshot.pods_on(self.checkpoint.node):
+            if uid_of(pod) not in self.checkpoint.evictions:
+                continue
+            workload_id = self.snapshot.workload_id(pod)
+            workload = self.snapshot.workloads.get(workload_id)
+            if is_terminating(pod):
+                terminating.append(pod)
+            elif workload is None or not workload.missing(self.checkpoint.ready_before.get(workload_id, 0)):
+                evicted.setdefault(workload_id, pod)
+        if pods := list(evicted.values()):
+            return Wait(f"the eviction of pod {key_of(pods[0])}", tuple(map(Evict, pods)))
+        if terminating:
+            return Wait(f"pod {key_of(terminating[0])} to stop")
+        return self._wait_for_workloads(is_cordoned=True) or self._enter(Step.START, evictions=frozenset())
+
+    def start(self) -> Decision:
+        if self.report and self.report.state != JobState.PREPARED:
+            return self._enter(Step.RESTART)
+        if wait := self._wait_for_nodes():
+            return wait
+        if self._is_reboot:
+            if wait := self._wait_for_workloads(is_cordoned=True) or self._wait_for_budgets():
+                return wait
+            serving = filter(is_serving, self.snapshot.pods_on(self.checkpoint.node))
+            containers = frozenset(container for pod in serving for container in container_ids(pod))
+            if not containers <= self.checkpoint.stale_containers:
+                return replace(self.checkpoint, stale_containers=containers)
+        return Wait(f"its {self.checkpoint.spec.type.lower()}", (StartJob(),))
+
+    def restart(self) -> Decision:
+        if self.report is None or self.report.state != JobState.SUCCEEDED:
+            return Wait(f"its {self.checkpoint.spec.type.lower()}")
+        if wait := self._wait_for_nodes():
+            return wait
+        if self._node and cordoned_by(self._node) == self.checkpoint.uid:
+            return Wait("its uncordon", (SetCordon(self._node, False),))
+        return self._enter(Step.VERIFY)
+
+    def verify(self) -> Decision:
+        checkpoint = self.checkpoint
+        if wait := self._wait_for_nodes() or self._wait_for_workloads(is_cordoned=False):
+            return wait if checkpoint.healthy_since is None else replace(checkpoint, healthy_since=None)
+        if checkpoint.healthy_since is None:
+            return replace(checkpoint, healthy_since=self.now)
+        if self.now - checkpoint.healthy_since < MIN_HEALTHY_SECONDS:
+            return Wait("it and the workloads to stay healthy")
+        finished = checkpoint.finished_nodes + 1
+        return MaintenanceCheckpoint(uid=checkpoint.uid, spec=checkpoint.spec, finished_nodes=finished, since=self.now)
+
+    def _wait_for_nodes(self) -> Wait | None:
+        if self.report is None:
+            return Wait("it to respond")
+        if not self.report.is_ready:
+            return Wait("its components to be ready")
+        for name in self.checkpoint.spec.nodes:
+            if name in self.snapshot.nodes and not is_ready(self.snapshot.nodes[name]):
+                return Wait(f"node {name} to be Ready")
+        problem = self.snapshot.control_plane_problem
+        return Wait(f"the control plane ({problem})") if problem else None
+
+    def _wait_for_workloads(self, is_cordoned: bool) -> Wait | None:
+        """Before the reboot, pods that fit nowhere else are not waited for: they need this node back."""
+        stale = () if is_cordoned else self.checkpoint.stale_containers
+        for uid, ready in self.checkpoint.ready_before.items():
+            workload = self.snapshot.workloads.get(uid)
+            if workload and workload.missing(ready, stale) > (workload.unschedulable if is_cordoned else 0):
+                return Wait(f"{workload.title} to be Ready again")
+        return None
+
+    def _wait_for_budgets(self) -> Wait | None:
+        """The pods that stop in place are not evicted, so the apiserver does not check their budgets."""
+        if self.checkpoint.spec.disableEviction:
+            return None
+        pods = list(filter(is_serving, self.snapshot.drainable_pods(self.checkpoint.node)))
+        for budget, selected in self.snapshot.budgets_of(pods):
+            status = budget.get("status", {})
+            is_current = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)
+            if not is_current or status.get("disruptionsAllowed", 0) < len(selected):
+                return Wait(f"PodDisruptionBudget {key_of(budget)} ({OVERRIDE})")
+        return None

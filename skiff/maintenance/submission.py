@@ -1,0 +1,156 @@
+"""The command's part: it plans an operation, prepares every node, hands it to the supervisors, and follows it.
+
+Only this module signs a job, so no object in the API can make a coordinator supply a package.
+Functions raise CommandError, StatusError or TransportError.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+import httpx
+import msgspec
+
+from apimachinery.errors import StatusError, tolerate
+from component_base.durability import make_directories
+from component_base.suggested_commands import shell_command
+from contracts import maintenance
+from contracts.maintenance import ClusterMaintenance, MaintenanceSpec
+from contracts.storage_operations import Phase
+from skiff.backup import datastore
+from skiff.errors import CommandError
+from skiff.maintenance import cluster_access, coordinator
+from skiff.maintenance.plan import ControlPlane, Plan, make_plan
+from skiff.maintenance.steps import MaintenanceCheckpoint
+from skiff.node.config import settings
+from skiff.node.host.package_files import Package
+from skiff.node.membership import node_versions
+from skiff.storage.agent.connection import printable
+from skiff.storage.agent.maintenance import HostFacts, NodeMaintenance
+from skiff.storage.agent_client import AgentError, UnknownMethodError
+from skiff.storage.cluster import Cluster, is_ready
+from skiff.storage.operation import FAILURES, ClaimedOperation, describe_failure
+
+#: No kubelet may set it.
+ROLE_LABEL = "node-role.kubernetes.io/control-plane"
+UPLOAD_BYTES = 1 << 20
+KEPT_BACKUPS = 3
+POLL_SECONDS = 1.0
+#: How long beyond a step's timeout the command waits for any sign of a coordinator.
+SILENCE_SECONDS = 120.0
+
+
+async def find_current(cluster: Cluster) -> ClusterMaintenance | None:
+    body = await cluster.find(maintenance.PATH)
+    return msgspec.convert(body, ClusterMaintenance) if body else None
+
+
+async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], cluster: Cluster) -> Plan:
+    """Plans an operation on the requested nodes, or on all if it names none. Changes nothing."""
+    snapshot = await cluster_access.read_snapshot(cluster)
+    members = {cluster.node_name, *await node_versions.recorded_versions(cluster.client)}
+    members |= {name for name, node in snapshot.nodes.items() if ROLE_LABEL in node["metadata"].get("labels", ())}
+    control_plane = ControlPlane(members, cluster.node_name, bool(settings.require(cluster.layout).etcd_servers))
+
+    async def inspect(name: str) -> HostFacts | str:
+        node = snapshot.nodes.get(name)
+        if node is None and name in members and len(members) > 1:
+            return f"control-plane node {name} has no kubelet by which the others could reach it; do it by hand"
+        if node is not None and not is_ready(node):
+            return f"node {name} is not Ready; start it, or run `{shell_command('skiff node remove', name)}`"
+        try:
+            async with cluster.agent(name, node) as agent:
+                return await agent.call(NodeMaintenance.inspect, request.type)
+        except UnknownMethodError:
+            return f"node {name} runs a version without this command; run `skiff upgrade` there by hand, once"
+        except AgentError as error:
+            return str(error)
+
+    hosts = await cluster_access.for_each_node(
+        control_plane.order(request.nodes or {*members, *snapshot.nodes}), inspect
+    )
+    plan = make_plan(request, packages, control_plane, hosts, snapshot)
+    if await cluster.find(f"{maintenance.MAINTENANCES}?limit=1") is None:
+        plan.obstacles.append(
+            "the control plane runs a version without this command; run `skiff upgrade` by hand, once"
+        )
+    return plan
+
+
+async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) -> ClusterMaintenance:
+    """Starts an operation. If a node cannot be prepared, none is changed."""
+    if (previous := await find_current(cluster)) and previous.status.phase.is_final:
+        await _delete(cluster, previous)
+    try:
+        operation = await ClaimedOperation.create(cluster, ClusterMaintenance, plan.spec, name=maintenance.NAME)
+    except StatusError as error:
+        if error.code != 409:
+            raise
+        raise CommandError(f"another reboot or upgrade is running; see {maintenance.SHOW_COMMAND}") from error
+    try:
+        await operation.supervise(_prepare(operation, plan, files))
+    except FAILURES as error:
+        message = f"{describe_failure(error)}; no node was changed"
+        await coordinator.finish(operation, plan.spec.nodes, Phase.FAILED, message)
+        await _delete(cluster, operation.object)  # its user is told, so it needs no alert
+        raise CommandError(message) from error
+    first = MaintenanceCheckpoint(uid=operation.object.metadata.uid, spec=plan.spec, since=cluster.clock.now())
+    await coordinator.save_checkpoint(operation, first)
+    await operation.release()
+    return operation.object
+
+
+async def _delete(cluster: Cluster, operation: ClusterMaintenance) -> None:
+    with tolerate(404, 409):
+        await cluster.client.delete(operation.path, {"preconditions": {"uid": operation.metadata.uid}})
+
+
+async def _prepare(operation: coordinator.Maintenance, plan: Plan, files: Mapping[Package, Path]) -> None:
+    cluster, uid = operation.cluster, operation.object.metadata.uid
+    nodes = await cluster.nodes()
+    for name, job in plan.jobs.items():
+        async with cluster.agent(name, nodes.get(name)) as agent:
+            await agent.call(
+                NodeMaintenance.prepare, await cluster_access.sign_grant(cluster, agent, "prepare", uid, job)
+            )
+            if job.package:
+                operation.report(f"sending {files[job.package].name} to node {name}")
+                with files[job.package].open("rb") as file:
+                    while chunk := file.read(UPLOAD_BYTES):
+                        await agent.call(NodeMaintenance.upload, chunk)
+            await agent.call(NodeMaintenance.commit)
+    operation.report(f"wrote the backup file {await asyncio.to_thread(_save_datastore, cluster)}")
+
+
+def _save_datastore(cluster: Cluster) -> Path:
+    """Writes a backup file, and then removes the oldest of the earlier ones. Raises OSError too."""
+    directory = cluster.layout.maintenance_backups
+    make_directories(directory.parent, 0o700)
+    make_directories(directory, 0o700)
+    file = directory / f"skiff-{datetime.fromtimestamp(cluster.clock.now(), UTC):%Y%m%dT%H%M%SZ}.tar"
+    datastore.save(settings.require(cluster.layout), cluster.layout, file, cluster.report)
+    for old in sorted(set(directory.glob("skiff-*Z.tar")) - {file}, reverse=True)[KEPT_BACKUPS - 1 :]:
+        old.unlink()
+    return file
+
+
+async def follow(operation: ClusterMaintenance, cluster: Cluster) -> None:
+    """Prints an operation's progress until it has succeeded. Raises CommandError if it fails."""
+    last_change = cluster.clock.monotonic()
+    while not operation.status.phase.is_final:
+        if cluster.clock.monotonic() - last_change > operation.spec.timeoutSeconds + SILENCE_SECONDS:
+            raise CommandError(f"the operation no longer reports; see `skiff status` and {maintenance.SHOW_COMMAND}")
+        await cluster.clock.sleep(POLL_SECONDS)
+        with suppress(StatusError, httpx.TransportError):  # the API may be down while a control-plane node restarts
+            current = await find_current(cluster)
+            if current is None or current.metadata.uid != operation.metadata.uid:
+                raise CommandError("the operation was cancelled")
+            if current.status != operation.status:
+                last_change = cluster.clock.monotonic()
+            if current.status.message != operation.status.message and current.status.phase != Phase.FAILED:
+                cluster.report(printable(current.status.message))
+            operation = current
+    if operation.status.phase != Phase.SUCCEEDED:
+        raise CommandError(printable(operation.status.message))

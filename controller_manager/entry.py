@@ -44,7 +44,7 @@ EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
     ),
     "storage-operations-controller": (
         ("create", "", "events"),
-        ("patch", "", "persistentvolumes nodes nodes/status events"),
+        ("patch", "", "persistentvolumes pods nodes nodes/status events"),
         ("create", "storage.skiff.dev", "clusterbackups volumetransfers"),
         ("delete", "storage.skiff.dev", "clusterbackups volumetransfers"),
     ),

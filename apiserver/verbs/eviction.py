@@ -14,7 +14,7 @@ from apiserver.registry.metadata import check_preconditions, set_condition
 from apiserver.registry.objects import MANAGER
 from apiserver.registry.writer import WriteContext, admission_request
 from apiserver.request.exchange import HttpExchange
-from apiserver.verbs import decode
+from apiserver.verbs import decode, eviction_volumes
 from apiserver.verbs.binding import SUCCESS
 from apiserver.verbs.handler_context import HandlerContext, write_context
 from kinds.resources import require
@@ -77,6 +77,13 @@ async def evict_pod(
         options = requested
         phase = (pod.get("status") or {}).get("phase")
         disrupts = phase not in ("Succeeded", "Failed", "Pending") and not pod["metadata"].get("deletionTimestamp")
+        # A dry run passes, as the eviction will: `kubectl drain --dry-run=server` would repeat a denied one forever.
+        if not write.dry_run and (denial := eviction_volumes.find_denial(context, pod)):
+            if disrupts:
+                await _check_budget(context, pod, WriteContext(write.user, True))
+            check_preconditions(info, pod["metadata"], requested.uid, requested.resource_version, by_kind=True)
+            await eviction_volumes.record_request(context, pod, write)
+            raise denial
         waiving_budget = await _check_budget(context, pod, write) if disrupts else ""
         if waiving_budget or (not disrupts and phase == "Pending" and requested.resource_version is None):
             options = replace(requested, resource_version=pod["metadata"]["resourceVersion"])
@@ -85,6 +92,7 @@ async def evict_pod(
             if options.resource_version is not None:
                 options = replace(options, resource_version=str(revision))
             await context.writer.delete(info, namespace, name, options, write)
+            await eviction_volumes.end_request(context, pod, write)
             return
         except errors.StatusError as error:
             if error.reason != "Conflict" or requested.resource_version is not None:

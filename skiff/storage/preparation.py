@@ -17,7 +17,7 @@ from skiff.backup.catalog import Consistency
 from skiff.backup.repository import Backups
 from skiff.backup.volume_data import new_repair_id
 from skiff.errors import CommandError
-from skiff.storage import copying, node_loss, preconditions, volume_pods
+from skiff.storage import copying, drain, node_loss, preconditions, volume_pods
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
@@ -129,12 +129,17 @@ class Preparation:
             for result, volume in zip(results, self._volumes, strict=True)
         ]
 
-    async def _migrate(self) -> list[VolumeStatus]:
+    async def _copy_while_running(self) -> GroupCopy:
         copy = await self._begin_copy(self._spec.destination)
         await copy.copy_live()
         copy.check_complete()
         await copy.update_images()  # so that the pods wait only for the last changes, and never for a full pool
         await self._check_movable(copy.destination.node)  # again, since that may have taken hours
+        await drain.hold_pods(self._cluster, self._volumes)
+        return copy
+
+    async def _migrate(self) -> list[VolumeStatus]:
+        copy = await drain.unless_uncordoned(self._operation, self._copy_while_running)
         await self._stop_pods()
         await copy.finish_stopped()
         copy.check_complete()

@@ -18,7 +18,7 @@ from contracts.volume_records import LIVE, Repair, generation_proof, held_notice
 from kubelet.volumes.local_path_store import DIVERGED, MIGRATED
 from skiff.backup.repository import Backups
 from skiff.errors import CommandError
-from skiff.storage import volume_pods
+from skiff.storage import drain, running_transfers, volume_pods
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_ready
 from skiff.storage.operation import FAILURES, ClaimedOperation, LostOperationError, describe_failure
@@ -40,16 +40,19 @@ async def coordinate(operation: ClaimedOperation[VolumeTransfer], backups: Backu
     async with AsyncExitStack() as cleanup:
         agents = TransferAgents(operation, cleanup)
         try:
+            cleanup.enter_context(running_transfers.taking_part(operation.cluster.layout))
             problems = await operation.supervise(_run(operation, locks, agents, backups))
         except FAILURES as error:
             if isinstance(error, LostOperationError) or operation.status.phase == Phase.SWITCHING:
                 raise
             await operation.write()  # a successor may have reached Switching
+            await drain.release_pods(operation)
             await locks.release()
             await operation.write(phase=Phase.FAILED, message=describe_failure(error))
             if isinstance(error, Exception):
                 raise CommandError(describe_failure(error)) from error
             raise
+        await drain.release_pods(operation)
         await locks.release()
         message = "; ".join(problems) or operation.status.message
         await operation.write(phase=Phase.INCOMPLETE if problems else Phase.SUCCEEDED, message=message)

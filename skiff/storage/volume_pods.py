@@ -30,13 +30,15 @@ async def list_active(cluster: Cluster, volumes: Sequence[Volume]) -> list[Obj]:
     return pods_using(volumes, pods)
 
 
-async def _list_bound(cluster: Cluster, volumes: Sequence[Volume]) -> list[Obj]:
-    return [pod for pod in await list_active(cluster, volumes) if pod["spec"].get("nodeName") == volumes[0].node]
+async def list_bound(cluster: Cluster, volumes: Sequence[Volume]) -> list[Obj]:
+    """Returns the volumes' pods on their node, except for deleted ones that only a finalizer keeps."""
+    pods = [pod for pod in await list_active(cluster, volumes) if pod["spec"].get("nodeName") == volumes[0].node]
+    return [pod for pod in pods if pod["metadata"].get("deletionGracePeriodSeconds") != 0]
 
 
 async def check_stoppable(cluster: Cluster, volumes: Sequence[Volume], evict: bool) -> None:
     """Raises CommandError if a pod of the volumes would not come back, or its PodDisruptionBudget forbids a stop."""
-    pods = [pod for pod in await _list_bound(cluster, volumes) if not pod["metadata"].get("deletionTimestamp")]
+    pods = [pod for pod in await list_bound(cluster, volumes) if not pod["metadata"].get("deletionTimestamp")]
     for pod in pods:
         if controller_of(pod) is None:
             raise CommandError(f"pod {pod_key(pod)} has no controller that would create it again; delete it first")
@@ -62,7 +64,7 @@ async def _check_budgets(cluster: Cluster, pods: Sequence[Obj]) -> None:
 async def stop(cluster: Cluster, volumes: Sequence[Volume], evict: bool, report: Reporter) -> None:
     """Stops the volumes' pods gracefully, and waits until they are gone. Raises CommandError."""
     started = cluster.clock.monotonic()
-    while pods := await _list_bound(cluster, volumes):
+    while pods := await list_bound(cluster, volumes):
         for pod in pods:
             if not pod["metadata"].get("deletionTimestamp"):
                 report(f"stopping pod {pod_key(pod)}")

@@ -4,17 +4,25 @@ The tests share the cluster, and run in order.
 """
 
 import json
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from component_base import source_version
+from component_base.file_locks import file_lock
 from contracts.maintenance import NAME, ClusterMaintenance, MaintenanceSpec
 from contracts.storage_operations import manifest
+from contracts.volume_drain import REQUEST_ANNOTATION
+from contracts.volume_records import REPLICATE, REPLICATION_INTERVAL
 from skiff.maintenance.coordinator import UNSIGNED
+from skiff.node.config.settings import Layout
+from skiff.storage.cluster import Volume
+from tests.e2e.cluster import kubectls
 from tests.e2e.maintenance_site import Site
 from tests.e2e.test_disaster_recovery import join, kubectl, skiff
+from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.hosts.reboots import SIMULATED_BOOT, serving_reboots
 from tests.support.waiting import eventually
@@ -64,6 +72,60 @@ def test_all_nodes_upgrade_in_place(site: Site) -> None:
         skiff(site.first, "upgrade", "--all", "--yes")
     assert before.isdisjoint(node.pids()["kubelet"] for node in site.nodes)
     assert skiff(site.first, "upgrade", "--all").count("already") == len(site.nodes)
+
+
+def database_node(site: Site) -> Host:
+    [volume] = map(Volume, site.get("pv")["items"])
+    return next(node for node in site.nodes if node.name == volume.node)
+
+
+def drain(site: Site, node: Host, *flags: str) -> subprocess.Popen[str]:
+    command = kubectls()[-1], f"--kubeconfig={site.first.kubeconfig}", "drain", node.name, "--timeout=600s", *flags
+    return site.first.popen(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+
+def migrations(site: Site) -> list[str]:
+    """Returns their phases."""
+    transfers = site.get("volumetransfers")["items"]
+    return [item.get("status", {}).get("phase") for item in transfers if item["spec"]["type"] == "Migrate"]
+
+
+def test_a_dry_run_starts_no_move_and_an_uncordon_cancels_one(site: Site) -> None:
+    kubectl(site.first, "annotate", "pvc/data-app-0", f"{REPLICATE}=true", f"{REPLICATION_INTERVAL}=1h")
+    eventually(lambda: Volume(site.get("pv")["items"][0]).record.replica, "a replica", seconds=200, pause=3)
+    old = database_node(site)
+    with site.losing_no_commit(restarts=0):
+        kubectl(site.first, "cordon", old.name)
+        kubectl(site.first, "drain", old.name, "--dry-run=server")
+        assert REQUEST_ANNOTATION not in str(site.get("pod/app-0"))
+        # The move waits for this lock, so the uncordon cannot come too late.
+        with file_lock(Layout.of(old.directory).locks / "transfers"), drain(site, old) as process:
+            eventually(lambda: migrations(site) == ["Running"], "a move", pause=1)
+            process.kill()
+            kubectl(site.first, "uncordon", old.name)
+        eventually(lambda: not migrations(site), "its cancellation", pause=1)
+    assert database_node(site) is old
+    assert "storage.skiff.dev" not in str(site.get("pod/app-0")["metadata"])
+
+
+def test_a_drain_says_why_it_waits_and_returns_when_the_volume_has_moved(site: Site) -> None:
+    old = database_node(site)
+    others = [node.name for node in site.nodes if node is not old]
+    kubectl(site.first, "cordon", *others)
+    with site.losing_no_commit(restarts=1):
+        with drain(site, old) as process:
+            for line in process.stdout or ():
+                print(line, end="", flush=True)
+                if others and "cannot go to node" in line and "kubectl delete pod" in line:
+                    kubectl(site.first, "uncordon", *others)
+                    others = []
+        assert (process.returncode, others) == (0, [])
+        assert database_node(site) is not old
+        skiff(old, "down")
+        site.query("select 1")
+        skiff(old, "up", "--no-kubeconfig")
+        kubectl(site.first, "uncordon", old.name)
+    assert migrations(site) == ["Succeeded"]
 
 
 def test_nothing_begins_without_a_member(site: Site) -> None:

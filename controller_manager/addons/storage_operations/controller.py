@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from apimachinery import Obj, timestamps
 from component_base.tasks import wait_for_first
 from contracts import storage_operations as api
-from contracts import volume_groups, volume_records, volumes
+from contracts import volume_drain, volume_groups, volume_records, volumes
 from contracts.incarnation import SUSPENDED_KEY
 from contracts.local_path_volumes import node_affinity_for
 from contracts.pod_network import SETTINGS
@@ -34,7 +34,7 @@ from controller_manager.volumes.binding import claim_reference
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import Informer, InformerFactory, wait_synced
 from kubeclient.reconcile_plan import Action, Create, Delete, Event, Patch, Plan, min_delay
-from kubeclient.rest import JSON_PATCH, MERGE_PATCH
+from kubeclient.rest import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH
 
 #: The key for the schedule and the nodes. The other keys are namespaces.
 CLUSTER = "/"
@@ -65,6 +65,7 @@ class StorageOperationsController(Controller):
             for resource, prefix in volume_groups.WORKLOADS.items()
         ]
         self._pods.add_index("claim", pvc_keys)
+        self._pods.add_index("drained namespace", _namespace_if_drained)
         self._volumes.add_index("standard namespace", _namespace_of)
         self._nodes: dict[str, StorageNode] = {}
         #: By collection; empty until the CRDs are served.
@@ -169,6 +170,7 @@ class StorageOperationsController(Controller):
             if node and (transfer := replication.next_transfer(records, uids, policy, node, pods, earlier, now)):
                 planned.append((*transfer, earlier))
         actions += [action for volume in own.values() for action in self._unlock_orphan(volume, transfers, now)]
+        actions += self._clean_up_drains(namespace, own, transfers)
         delay = ORPHANED_LOCK_SECONDS if own.keys() & self._orphaned_locks.keys() else None
         for due, spec, earlier in sorted(planned, key=lambda entry: entry[0]):
             if due > now:
@@ -176,6 +178,22 @@ class StorageOperationsController(Controller):
             elif spec.type != "Replicate" or (slots := slots - 1) >= 0:
                 actions.append(_create(VolumeTransfer, spec, f"{spec.type.lower()}-{spec.volumes[0].name}", earlier))
         return Plan(requeue_after=delay, independent=[[[action]] for action in actions])
+
+    def _clean_up_drains(
+        self, namespace: str, own: Mapping[str, PersistentVolume], transfers: Sequence[VolumeTransfer]
+    ) -> Iterator[Action]:
+        """Releases the pods of migrations that are gone, and drops the eviction requests on uncordoned nodes."""
+        running = [t for t in transfers if t.spec.type == "Migrate" and not t.status.phase.is_final]
+        names = own.keys() & {volume.name for transfer in running for volume in transfer.spec.volumes}
+        moving = {pod.metadata.uid for name in names for pod in self._pods_of(own[name])}
+        for pod in self._pods.by_index("drained namespace", namespace) if self._operations else ():
+            metadata, node = pod.metadata, self._nodes.get(pod.spec.nodeName)
+            path = metadata.path("/api/v1/pods")
+            if volume_drain.POD_FINALIZER in metadata.finalizers:
+                if metadata.uid not in moving:
+                    yield Patch(path, volume_drain.release_patch(metadata.uid), STRATEGIC_MERGE_PATCH)
+            elif node and not node.node.spec.unschedulable:
+                yield Patch(path, {"metadata": {"annotations": {volume_drain.REQUEST_ANNOTATION: None}}}, MERGE_PATCH)
 
     def _unlock_orphan(self, volume: PersistentVolume, transfers: Sequence[VolumeTransfer], now: float) -> list[Action]:
         """Unlocks a volume whose transfer is gone, as after the removal of its finalizer."""
@@ -256,6 +274,14 @@ def _as_object(view: msgspec.Struct) -> Obj:
 def _namespace_of(volume: PersistentVolume) -> list[str]:
     reference = volume.spec.claimRef
     return [reference.key.partition("/")[0] if reference else ""] if is_local_path_volume(volume) else []
+
+
+def _namespace_if_drained(pod: Pod) -> list[str]:
+    metadata = pod.metadata
+    is_drained = (
+        volume_drain.POD_FINALIZER in metadata.finalizers or volume_drain.REQUEST_ANNOTATION in metadata.annotations
+    )
+    return [metadata.namespace] if is_drained else []
 
 
 def _create(kind: type[Operation], spec: JsonStruct, prefix: str, earlier: Sequence[Operation]) -> Create:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from apimachinery import timestamps
 from component_base.durations import parse_duration
+from contracts import volume_drain
 from contracts.storage_operations import FAILOVER_TAINT_VALUE, Phase, TransferSpec, TransferVolume, VolumeTransfer
 from contracts.volume_records import FAILOVER_MAX_AGE, REPLICATE, REPLICATION_INTERVAL, VolumeRecord
 from controller_manager.addons.storage_operations.copies import StorageNode
@@ -82,7 +83,7 @@ def next_transfer(
         if node.out_of_service in (None, FAILOVER_TAINT_VALUE) or not max_age or now - oldest > max_age:
             return None
         spec = TransferSpec("Failover", volumes, source=source, maxAgeSeconds=max_age)
-    elif node.node.spec.unschedulable and active and all(map(_is_unschedulable, active)):
+    elif node.node.spec.unschedulable and _is_drained(active, source, now):
         spec = TransferSpec("Migrate", volumes, source=source)
     elif running:
         return None
@@ -97,6 +98,12 @@ def next_transfer(
         pause = max(RETRY_SECONDS, took) if last.status.phase == Phase.FAILED else 5.0
         due = max(due, ended + pause) if ended <= now + RETRY_SECONDS else due
     return due, spec
+
+
+def _is_drained(pods: Sequence[Pod], node: str, now: float) -> bool:
+    """Returns whether a pod's eviction waits for the volumes, or all pods have left without them."""
+    ages = (volume_drain.request_age(pod.metadata.annotations, now) for pod in pods if pod.spec.nodeName == node)
+    return any(age < volume_drain.EXPIRY_SECONDS for age in ages) or (bool(pods) and all(map(_is_unschedulable, pods)))
 
 
 def _is_unschedulable(pod: Pod) -> bool:

@@ -31,6 +31,7 @@ from skiff.node.phases import containers
 from skiff.node.supervisor import launch, status
 from skiff.node.workflow import Phase, Reporter
 from skiff.sized_volumes import pool_file
+from skiff.storage import running_transfers
 
 EXIT_TIMEOUT_SECONDS = 10.0
 #: Components that others depend on stop after the rest, in this order.
@@ -100,6 +101,10 @@ def _stop_transient_unit(context: TeardownContext) -> None:
         transient_unit.stop(context.layout)
     except (CommandError, OSError) as error:
         context.report(f"warning: {transient_unit.name(context.layout)} remains: {error}")
+
+
+async def _wait_for_transfers(context: TeardownContext) -> None:
+    await running_transfers.wait(context.layout, context.max_grace, context.clock, context.report)
 
 
 async def _begin_shutdown(context: TeardownContext) -> None:
@@ -251,6 +256,7 @@ RESTART = [Phase("begin-shutdown", _begin_shutdown), Phase("components", _stop_c
 
 DOWN: list[Phase[TeardownContext]] = [
     Phase("record", _record_mounts),
+    Phase("transfers", _wait_for_transfers),
     Phase("begin-shutdown", _begin_shutdown),
     Phase("thaw", lambda context: pool_file.thaw(context.layout)),
     Phase("pods", _stop_pods),

@@ -31,6 +31,7 @@ from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
 from skiff.sized_volumes.pool import Draft, Pool
+from skiff.storage import running_transfers
 from skiff.storage.agent.connection import Connection, printable
 from skiff.storage.protocol import rpc
 
@@ -76,13 +77,14 @@ class Session:
 
     @cached_property
     def store(self) -> LocalPathVolumeStore:
-        """Raises CommandError unless the volumes' disks are in place."""
+        """Raises CommandError unless the volumes' disks are in place. From then on, `skiff down` waits for this."""
         file_move_journal.check_finished(self.layout)
         storage_checks.check_mounts(self.layout)
         storage_checks.check_volumes(self.layout)
         directory = storage_checks.volumes_directory(self.layout)
         if not settings.require(self.layout).pods:  # it only passes backups on to other nodes
             volume_data.make_private(directory)
+        self.cleanup.enter_context(running_transfers.taking_part(self.layout))
         return LocalPathVolumeStore(directory)
 
     @property

@@ -9,6 +9,7 @@ from apimachinery import Obj, timestamps
 from contracts import ingress_settings, stored_volumes
 from contracts import storage_operations as api
 from contracts import volume_records as records
+from contracts.volume_drain import POD_FINALIZER, REQUEST_ANNOTATION
 from contracts.volume_records import REPLICATE, DiskReport, Hold, Replica, VolumeRecord, generation_proof
 from contracts.volumes import CLAIMS, CLASSES, VOLUMES
 from controller_manager.addons.local_path.provisioner import LocalPathProvisioner
@@ -58,10 +59,11 @@ class Harness(Caches):
         status = {"conditions": [condition("Ready", ready)]}
         self.put(NODES, {"metadata": {"name": name, "annotations": annotations}, "spec": spec, "status": status})
 
-    def pod(self, *claims: str, node: str = "a") -> None:
+    def pod(self, *claims: str, node: str = "a", **metadata: Any) -> None:
         volumes = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in claims]
         body = pod("app", node=node, spec={"volumes": volumes})
         body["status"]["conditions"] = [condition("PodScheduled", str(bool(node)))]
+        body["metadata"] |= metadata
         self.put("/api/v1/pods", body)
 
     def finish(self, key: str, after: float, phase: str, **status: Any) -> None:
@@ -180,6 +182,24 @@ def test_a_drain_moves_a_replicated_volume_but_a_cordon_does_not(opted: bool, no
     harness.node("a", LIVE, unschedulable=True)
     harness.pod("1", node=node)
     assert [spec["type"] for spec in harness.created()] == ["Migrate"] * moves
+
+
+@pytest.mark.parametrize(("is_cordoned", "age", "moves"), [(True, 0, True), (True, 600, False), (False, 0, False)])
+def test_a_denied_eviction_moves_the_volume_until_it_expires(is_cordoned: bool, age: int, moves: bool) -> None:
+    harness = Harness(OPTED_IN, replica=Replica("b", NOW))
+    harness.node("a", LIVE, unschedulable=is_cordoned)
+    harness.pod("1", annotations={REQUEST_ANNOTATION: timestamps.format(NOW - age)})
+    assert [spec["type"] for spec in harness.created()] == ["Migrate"] * moves
+    assert (REQUEST_ANNOTATION in str(patches(harness.plan()))) != is_cordoned
+
+
+@pytest.mark.parametrize(("phase", "is_released"), [("Running", False), ("Switching", False), ("Failed", True)])
+def test_a_pod_is_released_if_its_coordinator_has_not_done_so(phase: str, is_released: bool) -> None:
+    harness = Harness(OPTED_IN, replica=Replica("b", NOW))
+    harness.node("a", LIVE, unschedulable=True)
+    harness.pod("1", annotations={REQUEST_ANNOTATION: timestamps.format(NOW)}, finalizers=[POD_FINALIZER])
+    harness.finish("x", 0, phase)
+    assert (POD_FINALIZER in str(patches(harness.plan()))) == is_released
 
 
 @pytest.mark.parametrize(

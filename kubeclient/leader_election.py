@@ -86,14 +86,17 @@ class LeaderElector:
         """Gives up the lease, so that the next leader need not wait until it expires. Errors are ignored, and an
         apiserver that does not respond is not waited for: often the whole cluster is being stopped.
         """
-        spec = self._observed.get("spec") or {}
-        if spec.get("holderIdentity") != self._identity:
-            return
         now = timestamps.format_micro(self._clock.now())
-        spec = {**spec, "holderIdentity": "", "leaseDurationSeconds": 1, "renewTime": now, "acquireTime": now}
+        released = {"holderIdentity": "", "leaseDurationSeconds": 1, "renewTime": now, "acquireTime": now}
         try:
             async with asyncio.timeout(RELEASE_SECONDS):
-                await self._client.replace(self._path, {**self._observed, "spec": spec})
+                while self._is_leader():
+                    # A renewal may have been stored although it was cancelled.
+                    with tolerate(409):
+                        spec = self._observed["spec"] | released
+                        await self._client.replace(self._path, {**self._observed, "spec": spec})
+                        return
+                    self._observe(await self._client.get(self._path))
         except failures() as error:  # also TimeoutError
             log.debug("failed to release lease %s: %s", self._name, error)
 

@@ -133,6 +133,20 @@ async def test_a_released_lease_is_taken_at_once() -> None:
     await asyncio.gather(two, return_exceptions=True)
 
 
+@pytest.mark.parametrize(("holder", "expected"), [("a", ""), ("b", "b")])
+async def test_release_after_a_write_that_the_leader_has_not_seen(holder: str, expected: str) -> None:
+    api, clock = MemoryApi(), ManualClock(1000.0)
+    leader = elector(api, clock, "a")
+    task = asyncio.ensure_future(leader.run(leader.lead))
+    await settle()
+    task.cancel()
+    await asyncio.wait([task])
+    [(path, lease)] = api.objects.items()
+    api.put(path, lease | {"spec": lease["spec"] | {"holderIdentity": holder}})
+    await leader.release()
+    assert api.objects[path]["spec"]["holderIdentity"] == expected
+
+
 async def test_a_host_that_is_alone_renews_less_often() -> None:
     api, clock, others = MemoryApi(), ManualClock(1000.0), [0]
     leader = Candidate(

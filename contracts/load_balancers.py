@@ -8,6 +8,10 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 CLASS = "skiff.dev/load-balancer"
 #: On a Service with an IP from the pool: the node that announces the IP.
 ANNOUNCING_NODE_ANNOTATION = "load-balancer.skiff.dev/node"
+#: How long connections through the previous node keep working after a pool IP has moved.
+DRAIN_SECONDS = 20.0
+#: Upstream's label for nodes that load balancers leave out.
+EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 #: The condition of a Service that says whether it has an address.
 READY_CONDITION = "LoadBalancerReady"
 MAX_ADDRESSES = 65536

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from apimachinery import timestamps
 from apimachinery.integers import parse_unsigned
+from contracts import planned_stop
 from contracts.devices import PodClaim, PodClaimStatus
 from contracts.pod_network import host_ips
 from kinds.podspec import node_matching
@@ -386,6 +387,17 @@ class Node(Struct, frozen=True):
     def is_available(self) -> bool:
         """Whether the node is Ready and not being deleted."""
         return is_condition_true(self.status.conditions, "Ready") and self.metadata.deletionTimestamp is None
+
+    @property
+    def is_withdrawn(self) -> bool:
+        """Whether the node is NotReady only for a planned stop, or the start after one."""
+        ready = find_condition(self.status.conditions, "Ready")
+        return ready is not None and ready.status == "False" and ready.reason in planned_stop.REASONS
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether the node is Ready or withdrawn. Either way its pods may run, and are its own business."""
+        return is_condition_true(self.status.conditions, "Ready") or self.is_withdrawn
 
     @property
     def is_unreachable(self) -> bool:

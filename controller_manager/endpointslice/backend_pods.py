@@ -55,11 +55,16 @@ def find_port(port: ServicePort, pod: Pod) -> int | None:
     return None
 
 
+def is_terminating(pod: Pod, node: Node | None) -> bool:
+    """Returns whether a pod should get new connections only if its Service has no other endpoint."""
+    return pod.metadata.deletionTimestamp is not None or (node is not None and node.is_withdrawn)
+
+
 def pod_to_endpoint(service: Service, backend: BackendPod, node: Node | None) -> Endpoint:
     """Builds the pod's entry in an EndpointSlice."""
     pod = backend.pod
     serving = pod.is_ready
-    terminating = pod.metadata.deletionTimestamp is not None
+    terminating = is_terminating(pod, node)
     ready = service.spec.publishNotReadyAddresses or (serving and not terminating)
     zone = node.metadata.labels.get(ZONE_LABEL) if node is not None else None
     distribution = service.spec.trafficDistribution

@@ -4,6 +4,7 @@
   have the same ports share slices. A pod that has none of the Service's named ports is an endpoint without ports.
 - A pod on a node that does not exist is left out, unless the Service publishes addresses that are not ready. The node's
   deletion alone changes nothing; the next change of the Service or its pods does.
+- Unlike upstream, the endpoints of a node in a planned stop are terminating; see `contracts.planned_stop`.
 - `trafficDistribution` gives ready endpoints hints; for the annotation `topology-mode: Auto`, `topology.py` does so.
 - Only slices whose contents or labels are wrong are written.
 """
@@ -34,6 +35,20 @@ def enqueue_services_on_pod_change(
 ) -> None:
     """Registers a pod event handler that enqueues every Service whose endpoints a pod change may affect."""
     pods.add_key_handler(enqueue, partial(_services_of, services), _endpoint_fields)
+
+
+def enqueue_services_on_withdrawal(
+    nodes: Informer[Node], pods: Informer[Pod], services: Informer[Service], enqueue: Callable[[str], None]
+) -> None:
+    """Registers a node event handler that enqueues the Services of its pods when it withdraws or returns."""
+
+    def on_node(old: Node | None, new: Node | None) -> None:
+        if old is not None and new is not None and old.is_withdrawn != new.is_withdrawn:
+            for pod in pods.by_index("node", new.metadata.name):
+                for key in _services_of(services, pod):
+                    enqueue(key)
+
+    nodes.add_handler(on_node)
 
 
 def _services_of(services: Informer[Service], pod: Pod) -> list[str]:
@@ -75,6 +90,7 @@ class EndpointSliceController(Controller):
         self._services.add_key_handler(enqueue)
         self._slices.add_key_handler(enqueue, _service_of)
         enqueue_services_on_pod_change(self._pods, self._services, enqueue)
+        enqueue_services_on_withdrawal(self._nodes, self._pods, self._services, enqueue)
 
         def on_node(old: Node | None, new: Node | None) -> None:
             if old is None and new is not None:  # its pods may have been observed first

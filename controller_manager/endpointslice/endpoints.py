@@ -11,12 +11,17 @@ from apimachinery import Obj, timestamps
 from controller_manager import views
 from controller_manager.endpointslice import backend_pods as membership
 from controller_manager.endpointslice import host_endpoints, slices
-from controller_manager.endpointslice.controller import COLLECTION, enqueue_services_on_pod_change, selected_pods
+from controller_manager.endpointslice.controller import (
+    COLLECTION,
+    enqueue_services_on_pod_change,
+    enqueue_services_on_withdrawal,
+    selected_pods,
+)
 from controller_manager.endpointslice.mirroring import MAX_ADDRESSES, SKIP_MIRROR_LABEL
 from controller_manager.endpointslice.slices import HEADLESS
 from controller_manager.endpointslice.subsets import AddressEntry, repack_subsets
 from kubeclient.controller_runner import Controller
-from kubeclient.informer import InformerFactory
+from kubeclient.informer import Informer, InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Delete, Plan, Replace
 from kubeclient.views import TRIGGER_TIME
 
@@ -35,6 +40,8 @@ class EndpointsController(Controller):
     def __init__(self, informers: InformerFactory) -> None:
         self._services = informers.informer_for("/api/v1/services", views.Service)
         self._pods = informers.informer_for("/api/v1/pods", views.Pod)
+        self._pods.add_index("node", views.index_pod_by_node)
+        self._nodes = informers.informer_for("/api/v1/nodes", views.Node)
         self._endpoints = informers.informer_for(ENDPOINTS, views.Endpoints)
         self._slices = informers.informer_for(COLLECTION, views.EndpointSlice)
         self._slices.add_index(host_endpoints.MANAGER, _host_slice_service)
@@ -49,6 +56,7 @@ class EndpointsController(Controller):
         # External edits of an Endpoints object are not reverted until the Service or its pods change.
         self._endpoints.add_key_handler(enqueue, lambda endpoints: [endpoints.metadata.key], lambda endpoints: None)
         enqueue_services_on_pod_change(self._pods, self._services, enqueue)
+        enqueue_services_on_withdrawal(self._nodes, self._pods, self._services, enqueue)
         self._slices.add_key_handler(enqueue, _host_slice_service)
 
     def reconcile(self, key: str, now: float) -> Plan:
@@ -68,7 +76,7 @@ class EndpointsController(Controller):
         labels = {k: v for k, v in service.metadata.labels.items() if k != HEADLESS} | {MANAGED_BY: MANAGER}
         family = membership.ip_families(service)[0]
         if service.spec.selector:
-            entries = list(_pod_addresses(service, selected_pods(service, self._pods), family))
+            entries = list(_pod_addresses(service, selected_pods(service, self._pods), self._nodes, family))
         else:  # backed by host processes
             labels[SKIP_MIRROR_LABEL] = "true"  # derived from EndpointSlices, so not mirrored
             entries = [
@@ -108,12 +116,14 @@ class EndpointsController(Controller):
         return Plan([[Replace(old.path(ENDPOINTS), body)]])
 
 
-def _pod_addresses(service: views.Service, pods: Iterable[views.Pod], family: str) -> Iterator[AddressEntry]:
+def _pod_addresses(
+    service: views.Service, pods: Iterable[views.Pod], nodes: Informer[views.Node], family: str
+) -> Iterator[AddressEntry]:
     publish_not_ready = service.spec.publishNotReadyAddresses
     for backend in membership.iter_backends(service, pods):
         if backend.family != family or (service.spec.ports and not backend.ports):
             continue
-        if backend.pod.metadata.deletionTimestamp is None or publish_not_ready:
+        if publish_not_ready or not membership.is_terminating(backend.pod, nodes.get(backend.pod.spec.nodeName)):
             meta = backend.pod.metadata
             node = backend.pod.spec.nodeName or None
             reference = views.ObjectReference("Pod", meta.namespace, meta.name, meta.uid)

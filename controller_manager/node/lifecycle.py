@@ -15,7 +15,7 @@ import msgspec
 from apimachinery import timestamps
 from component_base.clock import Clock
 from controller_manager.node.eviction_rate import EvictionRates, ZoneEvictionLimiter
-from controller_manager.views import Lease, Node, Pod, Taint, find_condition, index_pod_by_node, is_condition_true
+from controller_manager.views import Lease, Node, Pod, Taint, find_condition, index_pod_by_node
 from kubeclient.controller_runner import Controller
 from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
@@ -66,8 +66,7 @@ class NodeLifecycleController(Controller):
             if new is None:
                 to_requeue = self._eviction_limiter.forget(name, now)
             else:
-                is_ready = is_condition_true(new.status.conditions, "Ready")
-                to_requeue = self._eviction_limiter.observe(name, new.metadata.labels, is_ready, now)
+                to_requeue = self._eviction_limiter.observe(name, new.metadata.labels, new.is_healthy, now)
             if suspended and not self._eviction_limiter.suspended:
                 # The other nodes may have missed heartbeats only because the apiserver was unreachable.
                 for heartbeat in self._heartbeats.values():
@@ -142,7 +141,7 @@ class NodeLifecycleController(Controller):
             batch.append(Event(reference, "Normal", "RegisteredNode", message))
         if status_patch:
             batch.append(Patch(f"{path}/status", {"status": status_patch}, STRATEGIC_MERGE_PATCH))
-            self._heartbeats[key].was_ready = is_condition_true(node.status.conditions, "Ready")
+            self._heartbeats[key].was_ready = node.is_healthy
             if self._heartbeats[key].was_ready:
                 message = f"Node {key} status is now: NodeNotReady"
                 batch.append(Event(reference, "Normal", "NodeNotReady", message))
@@ -234,7 +233,7 @@ class NodeHeartbeat:
     renew_time: str | None
     status: tuple[str | None, ...]  # the heartbeat of Ready; empty without that condition
     observed_at: float
-    #: Whether the node was Ready before it became unreachable.
+    #: Whether the node was Ready or withdrawn before it became unreachable.
     was_ready: bool = True
 
 
@@ -266,7 +265,9 @@ def desired_taints(node: Node, now: float) -> list[Taint]:
     """
     statuses = {c.type: c.status for c in node.status.conditions}
     taint_key = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(statuses.get("Ready", ""))
-    effects = [(taint_key, "NoSchedule"), (taint_key, "NoExecute")] if taint_key else []
+    effects = [(taint_key, "NoSchedule")] if taint_key else []
+    if taint_key and not node.is_withdrawn:
+        effects.append((taint_key, "NoExecute"))
     if "Ready" not in statuses:  # without a Ready condition, keep the eviction taints as they are
         effects += [(t.key, t.effect) for t in node.spec.taints if is_eviction_taint(t)]
     effects += [

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from apimachinery import Obj, timestamps
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT
-from controller_manager.views import Node, Pod, index_pod_by_node, is_condition_true
+from controller_manager.views import Node, Pod, index_pod_by_node
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Delete, Patch, Plan
@@ -102,9 +102,7 @@ def _gc_state(pod: Pod) -> list[str]:
 
 
 def _is_out_of_service(node: Node) -> bool:
-    return not is_condition_true(node.status.conditions, "Ready") and any(
-        t.key == OUT_OF_SERVICE_TAINT for t in node.spec.taints
-    )
+    return not node.is_healthy and any(t.key == OUT_OF_SERVICE_TAINT for t in node.spec.taints)
 
 
 def _force_delete(pod: Pod, orphaned_at: float | None = None) -> Batches:

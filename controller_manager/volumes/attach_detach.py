@@ -12,7 +12,7 @@ from apimachinery import Obj, timestamps
 from contracts import volumes
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from controller_manager.storage_protection import pvc_keys
-from controller_manager.views import Node, Pod, is_condition_true
+from controller_manager.views import Node, Pod
 from kubeclient.controller_runner import Controller
 from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
@@ -164,8 +164,8 @@ class AttachDetachController(Controller):
         ]
         if not is_used or (node is not None and any(taint.key == OUT_OF_SERVICE_TAINT for taint in node.spec.taints)):
             return True
-        is_ready = node is not None and is_condition_true(node.status.conditions, "Ready")
-        return not is_ready and now - self._unneeded_since[key][name] >= FORCE_DETACH_SECONDS
+        is_healthy = node is not None and node.is_healthy
+        return not is_healthy and now - self._unneeded_since[key][name] >= FORCE_DETACH_SECONDS
 
     def _update_node_status(
         self, node: Node, attachments: Iterable[volumes.VolumeAttachment], detaches: bool, now: float

@@ -9,11 +9,12 @@ from typing import TypeVar
 import httpx
 
 from apimachinery import Obj
-from apimachinery.conditions import is_condition_true
+from apimachinery.conditions import find_condition, is_condition_true
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from contracts import volume_groups
 from contracts.local_path_volumes import node_affinity_for
+from contracts.planned_stop import STARTING, STOPPING
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT, TransferVolume
 from contracts.volume_records import VolumeRecord
 from contracts.volumes import VOLUMES
@@ -90,8 +91,10 @@ def is_ready(node: Obj | None) -> bool:
 
 def is_declared_off(node: Obj | None) -> bool:
     """Returns whether the owner has said that a node is off, by deleting or tainting it."""
-    taints = node["spec"].get("taints") or () if node else ()
-    return node is None or (not is_ready(node) and any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in taints))
+    if node is None:
+        return True
+    is_running = is_ready(node) or find_condition(node, "Ready").get("reason") in (STOPPING, STARTING)
+    return not is_running and any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in node["spec"].get("taints") or ())
 
 
 def pods_using(volumes: Iterable[Volume], pods: Iterable[Obj]) -> list[Obj]:

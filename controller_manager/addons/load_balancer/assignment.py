@@ -40,6 +40,10 @@ class AddressRequest:
     requested_by: str = "spec.loadBalancerIP"  # the field or annotation with `requested_ips`
     #: Services with the same non-empty value may share a pool address if their ports differ.
     sharing_group: tuple[str, ...] = ()
+    #: The nodes with its endpoints. If one of them announces the address, connections depend on no third node.
+    preferred_nodes: frozenset[str] = frozenset()
+    #: Whether it has had no ready endpoint until now, so that its address can move without breaking connections.
+    is_unused: bool = False
 
     def can_share_with(self, other: "AddressRequest") -> bool:
         is_same_group = bool(self.sharing_group) and self.sharing_group == other.sharing_group
@@ -310,16 +314,20 @@ def _choose_pool_ip(
 
 def _announcing_node(request: AddressRequest, address: str, nodes: Mapping[str, bool], ready: Sequence[str]) -> str:
     """Returns the node that announces the address: the current node if eligible, else one chosen by hash to spread
-    load.
+    load, among the preferred nodes if possible.
 
     `nodes` maps names to readiness. If no node is ready, the current node stays, since it may still work.
     """
     if request.local_nodes is not None:
         nodes = {name: nodes[name] for name in request.local_nodes if name in nodes}
         ready = sorted(name for name, is_ready in nodes.items() if is_ready)
-    if request.announcing_node in nodes and (nodes[request.announcing_node] or not ready):
-        return request.announcing_node
-    return ready[int.from_bytes(hashlib.sha256(address.encode()).digest()) % len(ready)] if ready else ""
+    current = request.announcing_node
+    best = sorted(name for name in request.preferred_nodes if nodes.get(name)) or ready
+    if not best:
+        return current if current in nodes else ""
+    if nodes.get(current) and (not request.is_unused or current in best):
+        return current
+    return best[int.from_bytes(hashlib.sha256(address.encode()).digest()) % len(best)]
 
 
 def port_annotation_changes(

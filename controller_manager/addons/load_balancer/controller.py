@@ -11,7 +11,13 @@ import msgspec
 from component_base.error_isolation import ErrorIsolator
 from contracts import host_ports, routes
 from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
-from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, READY_CONDITION, LoadBalancerIPPool
+from contracts.load_balancers import (
+    ANNOUNCING_NODE_ANNOTATION,
+    CLASS,
+    EXCLUDE_NODE_LABEL,
+    READY_CONDITION,
+    LoadBalancerIPPool,
+)
 from contracts.pod_network import SETTINGS, control_plane_records, is_unicast
 from controller_manager.addons.load_balancer import assignment
 from controller_manager.addons.load_balancer.assignment import (
@@ -35,8 +41,6 @@ from kubeclient.views import BalancerPort, LoadBalancerIngress
 #: The only key: there is one decision for all Services.
 SYNC_KEY = "load balancers"
 ENSURED, ENSURING, SYNC_FAILED = "EnsuredLoadBalancer", "EnsuringLoadBalancer", "SyncLoadBalancerFailed"
-#: Upstream's label for nodes that load balancers leave out.
-EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 
 class LoadBalancerController(Controller):
@@ -58,6 +62,8 @@ class LoadBalancerController(Controller):
         self._services.add_index("external", lambda service: [SYNC_KEY] if service.spec.externalIPs else [])
         self._slices.add_index("service", service_keys)
         self._pool = pool
+        #: The keys of the Services whose pool address may still move to their first ready endpoint.
+        self._unused: set[str] = set()
         self._errors = ErrorIsolator(self.name)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -75,7 +81,9 @@ class LoadBalancerController(Controller):
 
         def on_slice(key: str) -> None:
             service = self._services.get(key)
-            if service is not None and _is_managed(service) and service.spec.externalTrafficPolicy == "Local":
+            if service is None or not _is_managed(service):
+                return
+            if service.spec.externalTrafficPolicy == "Local" or key in self._unused or self._has_idle_address(key):
                 enqueue(SYNC_KEY)
 
         self._services.add_key_handler(enqueue, keys_for_service)
@@ -99,6 +107,8 @@ class LoadBalancerController(Controller):
             results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
         else:
             results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))
+            moving = {r.key for r in requests if r.is_unused and results[r.key].announcing_node != r.announcing_node}
+            self._unused = moving | set(filter(self._has_idle_address, services))  # the write of a move may fail
             if SUSPENDED_KEY in settings:
                 # The cluster that this one was restored from may still announce the same addresses.
                 results = {
@@ -121,6 +131,13 @@ class LoadBalancerController(Controller):
         ).values()
         independent += [[[_cleanup_status(service)]] for service in self._services.by_index("former", SYNC_KEY)]
         return Plan(independent=independent, requeue_after=self._errors.retry_delay)
+
+    def _has_idle_address(self, key: str) -> bool:
+        """Returns whether there is a pool, and no Ready node serves this Service."""
+        if self._pool is None:
+            return False
+        nodes = map(self._nodes.get, _local_nodes(self._slices.by_index("service", key)))
+        return not any(node is not None and node.is_available for node in nodes)
 
     def _candidate_nodes(self, settings: Mapping[str, str]) -> list[CandidateNode]:
         """Returns the eligible nodes with each address for which their port checks count.
@@ -147,9 +164,10 @@ class LoadBalancerController(Controller):
         key = service.metadata.key
         ports = tuple((port.protocol.lower(), port.port) for port in spec.ports)
         announcer = service.metadata.annotations.get(ANNOUNCING_NODE_ANNOTATION, "")
-        nodes = None
-        if spec.externalTrafficPolicy == "Local":
-            nodes = frozenset(_local_nodes(self._slices.by_index("service", key)))
+        slices = self._slices.by_index("service", key)
+        serving = frozenset(_local_nodes(slices))
+        starting = (endpoint.nodeName for s in slices for endpoint in s.endpoints or () if endpoint.nodeName)
+        sharing_group = _sharing_group(service)
         source, requested = _metallb_annotation(service, "loadBalancerIPs")
         if spec.loadBalancerIP:
             source, requested = "spec.loadBalancerIP", spec.loadBalancerIP
@@ -162,9 +180,11 @@ class LoadBalancerController(Controller):
             announcer,
             requested_ips,
             families,
-            nodes,
+            serving if spec.externalTrafficPolicy == "Local" else None,
             source,
-            _sharing_group(service),
+            sharing_group,
+            preferred_nodes=serving or frozenset(starting),
+            is_unused=not sharing_group and (not serving or key in self._unused),
         )
 
     def _reserved_addresses(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:

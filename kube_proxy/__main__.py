@@ -138,6 +138,8 @@ def ip_family_tasks(
             watch_chain, network.table, "nat-prerouting", proxier.verify_table
         ),
     }
+    if proxier.takeover is not None:
+        tasks[f"takeover of {family} addresses"] = proxier.takeover.run
     if policies is not None:
         tasks[f"NetworkPolicies for {family}"] = policies.run
         tasks[f"monitor of {family} {POLICY_TABLE}"] = partial(
@@ -194,24 +196,22 @@ async def serve(values: FlagValues, stop: asyncio.Event) -> int:
         for network in networks
         if values["network-policies"]
     ]
-    directory = values["http-proxy-dir"]
-    http = (
-        create_http_proxy(Path(directory), client, informers, clock, any(config.v6 for config in networks))
-        if directory
-        else None
-    )
+    node = networks[0].node_name
+    first_syncs: list[asyncio.Event] = []
     tasks: dict[str, Callable[[], Awaitable[None]]] = {"conntrack": partial(conntrack.enforce_sysctls, clock)}
     for network, proxier, policy in zip_longest(networks, proxiers, policies):
         tasks |= ip_family_tasks(network, proxier, policy, informers)
     if values["configure-pod-routes"] and values["pod-network"]:
-        tasks |= pod_network.pod_network_tasks(values, networks[0].node_name, client, informers, clock, on_external_ips)
+        tasks |= pod_network.pod_network_tasks(values, node, client, informers, clock, on_external_ips, first_syncs)
     if socket := values["network-policy-socket"]:
         tasks |= new_pod_tasks(Path(socket), networks, policies, clock)
-    if http is not None:
+    if directory := values["http-proxy-dir"]:
+        http = create_http_proxy(Path(directory), client, informers, clock, node, any(config.v6 for config in networks))
+        first_syncs.append(http.first_sync)
         tasks["Ingresses"] = partial(http.run, informers)
     if values["secure-metrics-address"]:
         tasks["metrics"] = partial(serve_metrics, values, client, clock)
-    app = create_healthz_app(is_healthy, lambda: proxiers[0].is_node_terminating, clock)
+    app = create_healthz_app(is_healthy, lambda: proxiers[0].is_node_terminating, clock, first_syncs)
     servers = [
         await start_http_server(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], create_metrics_app()),
         await start_http_server(PROGRAM, "healthz-bind-address", values["healthz-bind-address"], app),

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from component_base.flags import FlagValues, fail
 from kube_proxy import anti_spoofing
+from kube_proxy.entry import TAKEOVER_TABLE
 from kube_proxy.network_policy.table import TABLE as POLICY_TABLE
 from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import access_filter, packet_filter
@@ -55,7 +56,9 @@ async def remove_all(values: FlagValues) -> int:
     """Implements --cleanup, and returns the exit code."""
     try:
         ipv4_script, ipv6_script = (
-            "".join(transaction.delete_script(network, table) for table in (TABLE, NODE_TABLE, POLICY_TABLE))
+            "".join(
+                transaction.delete_script(network, table) for table in (TABLE, NODE_TABLE, POLICY_TABLE, TAKEOVER_TABLE)
+            )
             for network in (NetworkConfig(""), NetworkConfig("", v6=True))
         )
         await NftablesClient().apply(ipv4_script)

@@ -11,6 +11,7 @@ import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
 
@@ -42,7 +43,7 @@ from kube_proxy.ingress.process import (
 )
 from kube_proxy.ingress.tls import BackendTlsProxy
 from kube_proxy.rules.service_map import endpoints_by_port, usable_endpoints
-from kube_proxy.views import EndpointSlice, index_slice_by_service
+from kube_proxy.views import EndpointSlice, Service, index_slice_by_service
 from kubeclient.informer import Informer, InformerFactory, ListerWatcher
 from kubeclient.views import Meta
 
@@ -54,6 +55,8 @@ RETRY_SECONDS = 10.0
 PORT_POLL_SECONDS = 2.0
 #: After an upgrade, the permission to read the settings may come later than the routes.
 SETTINGS_WAIT_SECONDS = 5.0
+#: How long another node may need to announce an address. Until then, clients would reconnect to this one.
+ADDRESS_MOVE_SECONDS = 3.0
 
 
 class Secret(msgspec.Struct, frozen=True):
@@ -93,6 +96,9 @@ class HttpProxy:
         self._clock = clock
         self._tls_proxy = BackendTlsProxy(setup, self._endpoints)
         self._dirty = asyncio.Event()
+        #: Set after the first attempt to apply the routes. A host without HAProxy must not wait for its success.
+        self.first_sync = asyncio.Event()
+        self._reload_requested = False
         #: The configuration of the running process; None if it needs a reload.
         self._applied: HaproxyConfig | None = None
         self._is_needed = False
@@ -134,6 +140,21 @@ class HttpProxy:
         self._has_new_routes = True
         self._dirty.set()
 
+    def on_service(self, node: str, old: Service | None, new: Service | None) -> None:
+        """Ends the keep-alive connections after a pool address of the proxies has left `node`, which is this one.
+
+        They work only for a short while longer. After a reload, HAProxy announces their close in the next response.
+        """
+        if old is None or new is None or new.metadata.namespace != NAMESPACE:
+            return
+        if old.metadata.annotations.announcing_node == node != new.metadata.annotations.announcing_node:
+            spawn(self._reload_after_move(), "reload haproxy")
+
+    async def _reload_after_move(self) -> None:
+        await self._clock.sleep(ADDRESS_MOVE_SECONDS)
+        self._reload_requested = True
+        self._dirty.set()
+
     async def run(self, informers: InformerFactory) -> None:
         """Keeps HAProxy in sync with the ingress routes and endpoints until cancelled.
 
@@ -163,9 +184,11 @@ class HttpProxy:
                 message = "failed to sync ingress routes to haproxy: %s"
                 log.error(message, error, exc_info=not is_expected)
                 self._applied = None
+                self.first_sync.set()
                 await wait_at_most(RETRY_SECONDS, self._dirty, self._clock)
                 self._dirty.set()
                 continue
+            self.first_sync.set()
             if self._is_needed and (monitor is None or monitor.done()):
                 monitor = spawn(self._restart_on_exit(), "monitor haproxy")
             await self._clock.sleep(DEBOUNCE_SECONDS)
@@ -194,6 +217,9 @@ class HttpProxy:
 
         The cost of an endpoint change does not depend on the number of routes.
         """
+        if self._reload_requested and self._applied is not None:
+            self._reload_requested = False
+            await self._apply(self._applied, commands=None)
         if self._applied is not None and not self._has_new_routes:
             changed, self._changed_backends = self._changed_backends, set()
             desired = self._applied.with_endpoints(changed, self._direct_endpoints)
@@ -378,13 +404,15 @@ def _remote_addresses(entry: ExternalEndpoints) -> list[str]:
 
 
 def create_http_proxy(
-    directory: Path, client: ListerWatcher, informers: InformerFactory, clock: Clock, v6: bool = False
+    directory: Path, client: ListerWatcher, informers: InformerFactory, clock: Clock, node: str, v6: bool = False
 ) -> HttpProxy:
     """Creates this node's ingress proxy. Call it before the informers run."""
     user, group = worker_identity()
     setup = HaproxySetup(str(directory), os.cpu_count() or 1, user, group, v6=v6)
     selector = {"fieldSelector": f"metadata.name={ingress_settings.CONFIG_MAP}"}
     settings = Informer(client, ingress_settings.CONFIG_MAPS, ConfigMap, clock, selector)
-    return HttpProxy(
+    proxy = HttpProxy(
         route_secrets_informer(client, clock), informers, HaproxyProcess(directory), setup, clock, settings
     )
+    informers.informer_for("/api/v1/services", Service).add_handler(partial(proxy.on_service, node))
+    return proxy

@@ -95,6 +95,8 @@ class PodNetworkController:
         self._scripts: dict[str, str] = {}
         self._errors_since: dict[str, float] = {}
         self._logged: set[str] = set()
+        #: Set once the tunnels and routes have been applied.
+        self.first_sync = asyncio.Event()
         #: Called with the external IP of each apiserver address that this host cannot use.
         self.on_external_ips: Sequence[Callable[[Mapping[str, str]], None]] = ()
         nodes.add_handler(self._on_node)
@@ -140,6 +142,7 @@ class PodNetworkController:
             if self._dirty.is_set() or now >= next_sync or observed != (relevant, self._dataplane.devices()):
                 self._dirty.clear()
                 await self.sync(connected)
+                self.first_sync.set()
                 observed = relevant, self._dataplane.devices()
                 is_recent = any(now - since < RESYNC_SECONDS for since in self._errors_since.values())
                 next_sync = now + (RETRY_SECONDS if is_recent else RESYNC_SECONDS)

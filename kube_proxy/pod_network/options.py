@@ -1,5 +1,6 @@
 """Declares the pod network's flags, and assembles its parts from them."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -46,8 +47,9 @@ def pod_network_tasks(
     informers: InformerFactory,
     clock: Clock,
     on_external_ips: Sequence[Callable[[Mapping[str, str]], None]],
+    first_syncs: list[asyncio.Event],
 ) -> dict[str, Callable[[], Awaitable[None]]]:
-    """Returns the tasks that run the pod network of the node `name`, by description."""
+    """Returns the tasks that run the pod network of the node `name`, by description. Adds to `first_syncs`."""
     host = HostConfig(
         name,
         tuple(values["cluster-cidr"].replace(",", " ").split()),
@@ -72,6 +74,7 @@ def pod_network_tasks(
         host, nodes, service_cidrs, settings, create_dataplane(values), NftablesClient(), reporter, clock
     )
     controller.on_external_ips = on_external_ips
+    first_syncs.append(controller.first_sync)
     for table, chain in ((NFT_TABLE, "filter-input"), (ACCESS_TABLE, access_filter.CHAIN)):
         result[f"monitor of {table}"] = partial(watch_chain, table.split()[1], chain, controller.resync)
     return result | {"pod network": controller.run, "Node updates": reporter.run, "events": recorder.run}

@@ -28,7 +28,7 @@ def guard_chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
         chains["ingress-listener"] = (
             "socket transparent 1 accept",
             *_exemptions(network, "iifname"),
-            # After an upgrade this is HAProxy itself until its reload, so let the client retransmit.
+            # The previous version's HAProxy runs under these rules until its reload, and must pass above (decision 63).
             "socket transparent 0 drop",
             "meta l4proto tcp reject with tcp reset",
         )

@@ -9,6 +9,7 @@ import os
 import socket
 import struct
 from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import ip_address
 from pathlib import Path
 
 from component_base.clock import Clock
@@ -22,6 +23,7 @@ from component_base.netlink_messages import (
     nested_attribute,
     parse_attributes,
 )
+from kube_proxy.entry import TcpFlow
 from kube_proxy.rules.service_map import ServicePort
 
 log = logging.getLogger(__name__)
@@ -37,6 +39,9 @@ _ADDRESSES, _PORTS = 1, 2  # CTA_TUPLE_IP, CTA_TUPLE_PROTO
 _PROTOCOL = 1  # CTA_PROTO_NUM, whose bit in a filter is 1 << 3
 #: Sources have an odd number and destinations the next one, for both families.
 _SOURCES, _DESTINATIONS, _SOURCE_PORT, _DESTINATION_PORT = (1, 3), (2, 4), 2, 3
+_PROTOINFO, _PROTOINFO_TCP, _TCP_STATE = 4, 1, 1  # CTA_PROTOINFO, CTA_PROTOINFO_TCP, CTA_PROTOINFO_TCP_STATE
+#: From TCP_CONNTRACK_SYN_RECV to TCP_CONNTRACK_CLOSE_WAIT: the server has responded, and one side may still send.
+_OPEN_STATES = range(2, 6)
 #: Flows deleted per netlink send.
 _BATCH_SIZE = 200
 
@@ -111,6 +116,33 @@ def clear_stale_entries(frontends: Frontends, v6: bool = False) -> int:
         log.warning("failed to clear stale UDP conntrack entries: %s", error)
         return 0
     return len(stale)
+
+
+def tcp_flows() -> list[TcpFlow]:
+    """Returns the TCP connections of both IP families. Raises OSError."""
+    with connect(NETFILTER) as sock:
+        flows = dump(sock, _GET, struct.pack("!BBH", socket.AF_UNSPEC, 0, 0))
+        return [parsed for _, flow in flows if (parsed := _parse_tcp_flow(flow))]
+
+
+def _parse_tcp_flow(flow: Mapping[int, bytes]) -> TcpFlow | None:
+    if (tcp := parse_attributes(flow.get(_PROTOINFO, b"")).get(_PROTOINFO_TCP)) is None:
+        return None
+
+    def socket_address(direction: int, address_types: tuple[int, int], port_type: int) -> tuple[str, int]:
+        attrs = parse_attributes(flow[direction])
+        address = ip_address(_tuple_address(attrs[_ADDRESSES], address_types))
+        return str(address), int.from_bytes(parse_attributes(attrs[_PORTS])[port_type])
+
+    destination = socket_address(_ORIGINAL, _DESTINATIONS, _DESTINATION_PORT)
+    server = socket_address(_REPLY, _SOURCES, _SOURCE_PORT)
+    return TcpFlow(
+        client=socket_address(_ORIGINAL, _SOURCES, _SOURCE_PORT),
+        destination=destination[0],
+        server=server[0],
+        is_dnat=server != destination,
+        is_open=parse_attributes(tcp)[_TCP_STATE][0] in _OPEN_STATES,
+    )
 
 
 def _is_stale(flow: Mapping[int, bytes], frontends: Frontends) -> bool:

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 from apimachinery.timestamps import format_micro
@@ -15,14 +15,24 @@ from serving.http_server import App, HttpServer, asgi_app_from_handler
 log = logging.getLogger(__name__)
 
 
-def create_healthz_app(is_healthy: Callable[[], bool], is_node_terminating: Callable[[], bool], clock: Clock) -> App:
+def create_healthz_app(
+    is_healthy: Callable[[], bool],
+    is_node_terminating: Callable[[], bool],
+    clock: Clock,
+    first_syncs: Sequence[asyncio.Event] = (),
+) -> App:
     """Returns the app for kube-proxy's `/healthz` and `/livez`. Only `/healthz` also fails while the node is being
     deleted (KEP-3836).
+
+    `/readyz`, which upstream lacks, also fails until all of `first_syncs` are set.
     """
     updated = clock.now()
 
     def handle(path: str, _client: str) -> tuple[int, bytes, str]:
         nonlocal updated
+        if path == "/readyz":
+            is_ready = is_healthy() and all(event.is_set() for event in first_syncs)
+            return (200, b"ok", "text/plain") if is_ready else (503, b"not ready", "text/plain")
         if path not in ("/healthz", "/livez"):
             return 404, b"404 page not found\n", "text/plain"
         now, healthy, eligible = clock.now(), is_healthy(), not is_node_terminating()

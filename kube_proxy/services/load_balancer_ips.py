@@ -85,6 +85,16 @@ class LoadBalancerIPs:
         except OSError as error:
             log.warning("failed to sync load balancer IPs %s: %s", sorted(addresses), error)
 
+    def announce_again(self, addresses: Collection[str]) -> None:
+        """Repeats the announcement of those of `addresses` that this node still has. Errors are logged."""
+        try:
+            with RouteSocket() as kernel:
+                for address in addresses:
+                    if address in self._announced:
+                        self._announce(kernel, address)
+        except OSError as error:
+            log.warning("failed to announce load balancer IPs %s: %s", sorted(addresses), error)
+
     def _links_for_ip(self, kernel: RouteSocket, address: str) -> Iterator[Any]:
         """The devices whose network contains the address."""
         for link in kernel.dump("links"):

@@ -19,12 +19,14 @@ from component_base.prometheus import DEFAULT_BUCKETS, Counter, Gauge, Histogram
 from component_base.safeguards import Safeguard
 from component_base.tasks import wait_at_most
 from contracts import routes
+from contracts.pod_network import is_unicast
 from kube_proxy import views
 from kube_proxy.nft import NftablesClient, NftablesTableWriter, NftError, PendingChange
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import service_ports
 from kube_proxy.rules.services import ServiceRules
 from kube_proxy.services import apiserver_endpoints, conntrack, load_balancer_ips
+from kube_proxy.services.address_takeover import AddressTakeover
 from kube_proxy.services.external_addresses import ReservedAddresses
 from kube_proxy.services.health import ServiceHealthServer
 from kube_proxy.services.load_balancer_ips import LoadBalancerIPs
@@ -74,6 +76,9 @@ class ServiceChangeTracker:
         self._services.add_key_handler(self.mark_changed)
         self._slices.add_key_handler(self.mark_changed, views.index_slice_by_service)
         self._slices.add_handler(self._on_slice)
+        #: By Service: the node that announced its pool address before the current one.
+        self.previous_announcers: dict[str, str] = {}
+        self._services.add_handler(self._on_service)
         #: When the first change was made that the rules do not have yet, by Service.
         self.changed_at: dict[str, str] = {}
         self.external_ips: Mapping[str, str] = {}
@@ -81,6 +86,14 @@ class ServiceChangeTracker:
     def mark_changed(self, name: str) -> None:
         self._changed.add(name)
         self._on_change()
+
+    def _on_service(self, old: views.Service | None, new: views.Service | None) -> None:
+        if old is None:
+            return
+        if new is None:
+            self.previous_announcers.pop(old.metadata.key, None)
+        elif (node := old.metadata.annotations.announcing_node) not in ("", new.metadata.annotations.announcing_node):
+            self.previous_announcers[old.metadata.key] = node
 
     def _on_slice(self, old: views.EndpointSlice | None, new: views.EndpointSlice | None) -> None:
         if new is not None and (old is None or old.metadata.annotations != new.metadata.annotations):
@@ -140,6 +153,8 @@ class Proxier:
         self._created_at = clock.now()
         self._min_sync = min_sync_seconds
         self._lb_ips = lb_ips
+        #: The caller runs it.
+        self.takeover = AddressTakeover(lb_ips, nft, network, clock) if lb_ips is not None else None
         #: The load balancer IPs that this node announces, by Service, and those last applied to the kernel.
         self._lb_ips_by_service: dict[str, frozenset[str]] = {}
         self._applied_lb_ips: frozenset[str] | None = None
@@ -277,11 +292,30 @@ class Proxier:
         own_ips = self._node_addresses - self._other_node_ips
         desired_ips = frozenset[str]().union(*self._lb_ips_by_service.values()) - own_ips
         if self._lb_ips is not None and desired_ips != self._applied_lb_ips:
+            await self._begin_takeover(desired_ips)
             self._applied_lb_ips = desired_ips
             await asyncio.to_thread(self._lb_ips.reconcile, desired_ips)
         health_ports = (port for name in self._health_checked for port in self._rules.ports[name])
         await self.health.update(health_ports, self._network.v6)
         self._pending_since = started if self._dirty.is_set() else None
+
+    async def _begin_takeover(self, desired_ips: frozenset[str]) -> None:
+        if self.takeover is None or self._applied_lb_ips is None:  # an earlier process has had these addresses
+            return
+        added = desired_ips - self._applied_lb_ips
+        previous_nodes = {
+            address: self._previous_node_ip(service)
+            for service, addresses in self._lb_ips_by_service.items()
+            for address in addresses & added
+        }
+        if previous_nodes:
+            await self.takeover.begin(previous_nodes)
+
+    def _previous_node_ip(self, service: str) -> str:
+        """Returns the IP of the node that had a Service's pool address, or "". Nodes may report any text as theirs."""
+        node = self._nodes.get(self._tracker.previous_announcers.get(service, ""))
+        address = node.internal_ip(self._network.v6) if node is not None else None
+        return address if address and address in self._other_node_ips and is_unicast(address) else ""
 
     def _sync_ingress_ports(self) -> None:
         """Reserves the ports of Ingresses and Gateways, in the same transaction that redirects them."""

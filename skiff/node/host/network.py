@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from component_base import links, subprocesses
 from contracts.pod_network import ACCESS_TABLE, NFT_TABLE, VXLAN_DEVICE
-from kube_proxy.entry import ROUTE_PROTOCOL
+from kube_proxy.entry import ROUTE_PROTOCOL, TAKEOVER_TABLE
 from kube_proxy.services.load_balancer_ips import LoadBalancerIPs
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from skiff.node.config.settings import ComponentPorts, Layout
@@ -22,6 +22,8 @@ TABLES = (
     "bridge pod-senders",
     "ip skiff-node",
     "ip6 skiff-node",
+    f"ip {TAKEOVER_TABLE}",
+    f"ip6 {TAKEOVER_TABLE}",
 )
 
 

@@ -28,6 +28,19 @@ async def test_a_node_that_leaves_gets_no_new_traffic_but_its_proxy_lives() -> N
         assert late.json()["lastUpdated"] == seen["lastUpdated"] < late.json()["currentTime"]
 
 
+async def test_readiness_needs_the_rules_and_every_first_sync() -> None:
+    has_rules, routes, haproxy = events = [asyncio.Event() for _ in range(3)]
+    app = create_healthz_app(has_rules.is_set, lambda: False, ManualClock(), [routes, haproxy])
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://x") as client:
+        for event in events:
+            event.set()
+        assert (await client.get("/readyz")).status_code == 200
+        for event in events:
+            event.clear()
+            assert (await client.get("/readyz")).status_code == 503
+            event.set()
+
+
 async def test_a_load_balancer_sends_requests_while_any_port_of_the_service_has_a_pod_here() -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         number = free.getsockname()[1]

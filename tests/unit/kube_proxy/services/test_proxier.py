@@ -191,6 +191,25 @@ async def test_node_holds_only_own_addresses_and_releases_last() -> None:
     assert reported == [["192.0.2.7"], [], []]
 
 
+@pytest.mark.parametrize(("node_ip", "forwards"), [("192.0.2.2", True), ("127.0.0.1", False), ("marker", False)])
+async def test_forwarding_to_the_previous_node_precedes_the_announcement(node_ip: str, forwards: bool) -> None:
+    def reconcile(addresses: frozenset[str]) -> None:
+        world.kernel.texts.extend(f"announce {address}" for address in addresses)
+
+    world = World(cast(LoadBalancerIPs, SimpleNamespace(reconcile=reconcile)))
+    world.put(
+        NODES, {"metadata": {"name": "n2"}, "status": {"addresses": [{"type": "InternalIP", "address": node_ip}]}}
+    )
+    conditions = [{"type": "LoadBalancerReady", "status": "True"}]
+    status = {"loadBalancer": {"ingress": [{"ip": "192.0.2.7"}]}, "conditions": conditions}
+    for announcer in ("n2", "n1"):
+        meta = {"name": "web", "namespace": "x", "annotations": {ANNOUNCING_NODE_ANNOTATION: announcer}}
+        world.put(SERVICES, {"metadata": meta, "status": status})
+        await world.service.sync()
+    assert (f"192.0.2.7 : {node_ip}" in world.kernel.texts[-2]) == forwards
+    assert world.kernel.texts[-1] == "announce 192.0.2.7"
+
+
 async def test_rejection_triggers_full_sync(world: World) -> None:
     world.web("10.244.0.2")
     await world.service.sync()

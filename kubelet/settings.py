@@ -90,6 +90,9 @@ class KubeletSettings:
         None, "write the bridge network's configuration here once the podCIDR is known"
     )
     network_policy_socket: Path | None = flag_field(None, "where kube_proxy confirms the NetworkPolicies of new pods")
+    node_readiness_urls: tuple[str, ...] = flag_field(
+        (), "HTTP URLs that must succeed before a node that was not Ready at the start becomes Ready; 45 s at most"
+    )
     pod_cidr: str = flag_field("", "podCIDR to use without waiting for the apiserver's")
     pod_log_dir: Path = flag_field(Path("/var/log/pods"), "directory for container logs")
     #: The directory that /logs/ shows.

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from apimachinery import RELEASE, Obj, timestamps
 from apimachinery.quantity import Quantity
-from contracts import node_features
+from contracts import node_features, planned_stop
 from kubelet.containers.quantities import quantity_to_int
 from kubelet.eviction_thresholds import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE, resolve_threshold_value
 from kubelet.machine_info import FilesystemStats, MachineInfo
@@ -42,6 +42,8 @@ class NodeStatusInputs:
     runtime: str
     #: Why the node is not ready.
     not_ready_reasons: Sequence[str] = ()
+    #: The health checks of other components that a returning node still waits for.
+    pending_urls: Sequence[str] = ()
     #: The pressure conditions that are true.
     pressures: Sequence[str] = ()
     images: Sequence[Obj] = ()
@@ -174,7 +176,9 @@ def _conditions(inputs: NodeStatusInputs, before: Obj, now: float) -> list[Obj]:
             if len(inputs.not_ready_reasons) > 1
             else inputs.not_ready_reasons[0]
         )
-        entries.append(("Ready", "False", "KubeletNotReady", message))
+        entries.append(("Ready", "False", planned_stop.STARTING if inputs.pending_urls else "KubeletNotReady", message))
+    elif inputs.pending_urls:
+        entries.append(("Ready", "False", planned_stop.STARTING, f"waiting for {', '.join(inputs.pending_urls)}"))
     else:
         entries.append(("Ready", "True", "KubeletReady", "kubelet is posting ready status"))
     timestamp = timestamps.format(now)

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Sequence
 
 from apimachinery import Obj
+from apimachinery.conditions import is_condition_true
 from apimachinery.errors import tolerate
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.backoff import Backoff
@@ -22,6 +23,7 @@ from kubelet.events import NORMAL, WARNING
 from kubelet.machine_info import read_filesystem_stats
 from kubelet.node import network, node_object
 from kubelet.node.node_object import NodeStatusInputs
+from kubelet.node.readiness_gate import ReadinessGate
 
 log = logging.getLogger(__name__)
 #: Seconds between checks while the runtime or network is not ready, so that the node becomes Ready soon after.
@@ -47,6 +49,7 @@ class NodeStatusManager:
         self._api = api
         self._port = port
         self._on_node = on_node
+        self._gate = ReadinessGate(agent.settings.node_readiness_urls, agent.clock)
         self._runtime_version = ""
         self._image_list: list[Obj] = []
         self._images_listed_at = -IMAGE_LIST_INTERVAL
@@ -84,9 +87,10 @@ class NodeStatusManager:
         while True:
             self._state.status_changed.clear()
             await self._update_runtime_status()
+            await self._gate.probe()
             if self._state.uid:
                 await self._update_node_status()
-            ready = not (self._state.network_error or self._state.runtime_error)
+            ready = not (self._state.network_error or self._state.runtime_error or self._gate.pending)
             interval = self._settings.node_status_update_frequency if ready else UNREADY_POLL
             await wait_at_most(interval, self._state.status_changed, self._clock)
 
@@ -234,6 +238,7 @@ class NodeStatusManager:
             source_hash=source_hash(),
             runtime=self._runtime_version,
             not_ready_reasons=errors,
+            pending_urls=self._gate.pending,
             pressures=self._state.pressures,
             images=self._image_list,
             port=self._port(),
@@ -282,6 +287,8 @@ class NodeStatusManager:
         }
         if metadata_patch := {key: value for key, value in outdated.items() if value}:
             await self._api.patch(node_path(self._settings.hostname), {"metadata": metadata_patch})
+        if not is_condition_true(existing, "Ready"):  # a restart of only the kubelet must move no traffic
+            self._gate.close()
         self._on_registered(existing, existing.get("status") or {})
 
     def _on_registered(self, node: Obj, status: Obj) -> None:

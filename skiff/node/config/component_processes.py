@@ -310,6 +310,9 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
     )
     bootstrap = layout.kubeconfigs / "bootstrap-kubelet.conf"
     labels = ",".join(f"{key}={value}" for key, value in settings.node_labels.items())
+    readiness_urls = [f"http://127.0.0.1:{settings.proxy_health_port}/readyz"]
+    if addons.DNS not in settings.disabled_addons:
+        readiness_urls.append(cluster_dns(settings, layout).probe.url)
     flags = [
         f"--kubeconfig={layout.kubeconfigs / 'kubelet.conf'}",
         f"--hostname-override={settings.node_name}",
@@ -325,6 +328,7 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         f"--cluster-cidr={settings.pod_cidr}",
         *([] if addons.CNI in settings.disabled_addons else [f"--cni-conf-dir={layout.cni_configuration}"]),
         f"--network-policy-socket={layout.policy_socket}",
+        f"--node-readiness-urls={','.join(readiness_urls)}",
         f"--pod-log-dir={layout.logs / 'pods'}",
         "--fail-swap-on=false",
     ]

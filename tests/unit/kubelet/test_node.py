@@ -172,12 +172,17 @@ def test_router_advertisements_survive_concurrent_pod_exit(tmp_path: Path) -> No
 class NodeHarness:
     """A keeper with a runtime of records."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, readiness_urls: tuple[str, ...] = ()) -> None:
         self.api, self.clock, self.events = FakeApi(), ManualClock(1000.0), RecordedEvents()
         self.runtime = FakeRuntime(self.clock)
         without_threads()
         settings = KubeletSettings(
-            "node-1", node_ip=("192.0.2.1",), root=directory, node_status_update_frequency=10.0, cni_conf_dir=directory
+            "node-1",
+            node_ip=("192.0.2.1",),
+            root=directory,
+            node_status_update_frequency=10.0,
+            cni_conf_dir=directory,
+            node_readiness_urls=readiness_urls,
         )
         agent = KubeletAgent(settings, self.api, self.runtime, self.events, self.clock, MACHINE)
         self.state = agent.state

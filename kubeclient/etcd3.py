@@ -184,6 +184,10 @@ class EtcdClient:
         """Returns the status of the etcd member that this client is currently connected to."""
         return await self._call(_MAINTENANCE, "Status", rpc_pb2.Empty(), idempotent=True)
 
+    async def move_leader(self, member_id: int) -> None:
+        """Makes another voting member the leader. The client must be connected to the current one."""
+        await self._call(_MAINTENANCE, "MoveLeader", rpc_pb2.MoveLeaderRequest(targetID=member_id))
+
     async def disarm_nospace_alarm(self) -> None:
         """Disarms etcd's NOSPACE alarm. The next write over the quota raises it again."""
         request = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET, alarm=rpc_pb2.NOSPACE)

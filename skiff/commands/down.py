@@ -36,7 +36,8 @@ GRACE_PERIOD = click.option(
     "--grace-period",
     type=click.IntRange(0),
     metavar="SECONDS",
-    help="Give each pod at most this long to stop. By default, each gets its terminationGracePeriodSeconds.",
+    help="Give each pod at most this long to stop. By default, each gets its terminationGracePeriodSeconds. "
+    "Before that, traffic gets at most half as long to move to other nodes.",
 )
 
 
@@ -46,7 +47,10 @@ GRACE_PERIOD = click.option(
 @GRACE_PERIOD
 @YES
 def down(state_dir: Path, purge: bool, grace_period: int | None, yes: bool) -> None:
-    """Stop this node's pods gracefully, then its components. `skiff up` brings everything back."""
+    """Move this node's traffic to other nodes, then stop its pods gracefully, then its components.
+
+    `skiff up` brings everything back.
+    """
     layout = Layout.of(state_dir)
     report = ProgressPrinter(SystemClock()).report
     if purge:

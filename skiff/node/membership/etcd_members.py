@@ -8,6 +8,7 @@ Members are identified by ID. An address only says where to look, since DHCP may
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from urllib.parse import urlsplit
 
 import msgspec
@@ -27,6 +28,7 @@ from skiff.node.membership import peer_urls
 
 RETRY_INTERVAL_SECONDS = 0.2
 RPC_TIMEOUT_SECONDS = 5.0
+PROBE_SECONDS = 2.0
 ELECTION_SECONDS = 30.0
 ADD_LEARNER_TIMEOUT_SECONDS = 90.0
 TOO_MANY_LEARNERS, UNHEALTHY = "too many learner members", "unhealthy cluster"
@@ -82,6 +84,33 @@ def external_client(node: ClusterSettings, layout: Layout, endpoints: tuple[str,
     ca, certificate, key = (layout.pki / name for name in names)
     tls = ClientTls(ca, certificate, key) if endpoints[0].startswith("https:") else None
     return EtcdClient(endpoints, tls, timeout=RPC_TIMEOUT_SECONDS)
+
+
+async def hand_over_leadership(settings: ClusterSettings, layout: Layout) -> str:
+    """Moves the Raft leadership from this node's member to a running one, and returns that one's name.
+
+    Returns "" if this member does not lead, or no other takes over in time. It tries again itself when it exits.
+    """
+    with suppress(RpcError, OSError):
+        async with asyncio.timeout(2 * RPC_TIMEOUT_SECONDS), client(layout, (client_url(settings),)) as etcd:
+            status = await etcd.status()
+            if status.leader != status.header.member_id:
+                return ""
+            for member in await etcd.members():
+                # A transfer to a member that is down would block all writes for an election timeout.
+                if member.id != status.leader and not member.is_learner and await _responds(member, layout):
+                    await etcd.move_leader(member.id)
+                    return member.name
+    return ""
+
+
+async def _responds(member: Member, layout: Layout) -> bool:
+    if not member.client_urls:
+        return False
+    with suppress(RpcError, OSError):
+        async with asyncio.timeout(PROBE_SECONDS), client(layout, tuple(member.client_urls)) as etcd:
+            return (await etcd.status()).header.member_id == member.id
+    return False
 
 
 async def add_learner(

@@ -5,6 +5,7 @@ import os
 import shutil
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 from component_base.clock import Clock, SystemClock
 from component_base.processes import terminate_pid
@@ -26,8 +27,8 @@ from skiff.node.host import (
     systemd,
     transient_unit,
 )
-from skiff.node.membership import control_plane_join
-from skiff.node.phases import containers
+from skiff.node.membership import control_plane_join, etcd_members
+from skiff.node.phases import containers, handover
 from skiff.node.supervisor import launch, status
 from skiff.node.workflow import Phase, Reporter
 from skiff.sized_volumes import pool_file
@@ -116,11 +117,36 @@ def _has_pods(node: ClusterSettings | None, layout: Layout) -> bool:
     return bool(mounts.component_mounts(layout) and containers.pod_cgroups(layout))
 
 
+def _running_components(layout: Layout) -> set[str]:
+    return {process.name for process in status.processes(layout.status) if status.is_running(process.pid, process.argv)}
+
+
+async def _hand_over_leadership(context: TeardownContext) -> None:
+    node = context.node
+    if node is None or not node.etcd_on_lan or context.has_left or "etcd" not in _running_components(context.layout):
+        return
+    if successor := await etcd_members.hand_over_leadership(node, context.layout):
+        context.report(f"{successor} now leads the datastore")
+
+
+async def _hand_over_and_stop_pods(context: TeardownContext) -> None:
+    node = context.node
+    layout = context.layout
+    # The kubelet would report the node as Ready again, and restart the pods.
+    await _terminate([process for process in status.processes(layout.status) if process.name == "kubelet"])
+    # A node that is not running may be a copy, which must not speak for the original.
+    if node and node.pods and (_running_components(layout) or launch.containerd_shim_pids(layout)):
+        stop_pods = partial(_stop_pods, context)
+        # Whoever caps the grace periods has a time limit, as a node in a container does, and the pods matter more.
+        max_wait = None if context.max_grace is None else context.max_grace / 2
+        await handover.around(stop_pods, node.node_name, layout, max_wait, context.clock, context.report)
+    else:
+        await _stop_pods(context)
+
+
 async def _stop_pods(context: TeardownContext) -> None:
     """Stops the pods while DNS, Services and the API still work, since preStop hooks may need them."""
     node = context.node
-    recorded = status.processes(context.layout.status)
-    await _terminate([process for process in recorded if process.name == "kubelet"])
     if not _has_pods(node, context.layout):
         return
     node = node or ClusterSettings(node_name="", role="worker")
@@ -128,6 +154,7 @@ async def _stop_pods(context: TeardownContext) -> None:
         context.report("pods are stopped")
     else:
         context.report("warning: not all pods could be stopped gracefully; their containers are killed")
+        await containers.kill_remaining_containers(context.layout)  # while the node's Lease is still renewed
 
 
 async def _stop_components(context: TeardownContext) -> None:
@@ -180,8 +207,7 @@ def _unmount_pool(context: TeardownContext) -> None:
 
 def _is_superseded(layout: Layout) -> bool:
     """Returns whether another node runs on this host. This one may be its copy, with the same name and credentials."""
-    is_running = any(status.is_running(process.pid, process.argv) for process in status.processes(layout.status))
-    return not is_running and network.is_used_by_another_node()
+    return not _running_components(layout) and network.is_used_by_another_node()
 
 
 async def _leave_etcd(context: TeardownContext) -> None:
@@ -253,7 +279,8 @@ DOWN: list[Phase[TeardownContext]] = [
     Phase("record", _record_mounts),
     Phase("begin-shutdown", _begin_shutdown),
     Phase("thaw", lambda context: pool_file.thaw(context.layout)),
-    Phase("pods", _stop_pods),
+    Phase("leadership", _hand_over_leadership),
+    Phase("pods", _hand_over_and_stop_pods),
     Phase("unit", _stop_unit),
     Phase("components", _stop_components),
     Phase("ingress-proxy", lambda context: stop_http_proxy(context.layout)),

@@ -1,0 +1,157 @@
+"""`make test SUITE=planned-stop`: counts failed requests while three control-plane nodes reboot and upgrade in turn.
+
+One cluster reboots at 78240e613, is upgraded, and reboots again. A reboot is `skiff down`, some seconds without a
+network, a new network namespace, and `skiff up`.
+"""
+
+import json
+import os
+import re
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from apimachinery.conditions import find_condition, is_condition_true
+from tests.e2e.test_disaster_recovery import kubectl
+from tests.support.hosts.host import SKIFF, Host
+from tests.support.hosts.network import Lan, lan_hosts
+from tests.support.outside_client import RequestStream, sending
+from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.timeout(3600)
+EARLIER = Path(os.environ.get("SKIFF_TEST_PLANNED_STOP", ""), ".venv/bin/skiff")
+NET = "10.89.71"
+POWER_OFF_SECONDS = 10
+#: The streams that count for the target. The others have requests in flight whenever an address moves.
+COUNTED = "Ingress", "LoadBalancer"
+APPLICATIONS = Path(__file__).with_name("planned_stop.yaml")
+
+
+@dataclass
+class Site:
+    nodes: list[Host]
+    client: Host
+
+    def create(self, skiff: Path) -> None:
+        first = self.nodes[0]
+        run(first, skiff, "up", "--no-kubeconfig", first.cgroup_flag, f"--load-balancer-pool={NET}.200-{NET}.209")
+        for host in self.nodes[1:]:
+            words = re.findall(r"join --.*", first.run(skiff, "token", "create", "--control-plane").stdout)[0].split()
+            run(host, skiff, *words, "--no-kubeconfig", host.cgroup_flag)
+        kubectl(first, "apply", "-f", str(APPLICATIONS))
+        self.wait_until_healthy()
+
+    def get(self, *words: str, without: Host | None = None) -> Any:
+        host = next(host for host in self.nodes if host is not without)
+        return eventually(lambda: json.loads(kubectl(host, "get", *words, "-ojson")), retry_on=(AssertionError,))
+
+    def address(self, name: str) -> str:
+        ingress = eventually(lambda: self.get(name)["status"]["loadBalancer"].get("ingress"), name, pause=1)
+        return str(ingress[0]["ip"])
+
+    def containers(self, host: Host) -> set[str]:
+        pods = self.get("pods", f"--field-selector=spec.nodeName={host.name}")["items"]
+        return {status.get("containerID") for pod in pods for status in pod["status"].get("containerStatuses", ())}
+
+    def wait_until_healthy(self) -> None:
+        def count_ready() -> int:
+            return sum(is_condition_true(item, "Ready") for item in self.get("nodes,pods")["items"])
+
+        eventually(lambda: count_ready() == len(self.nodes) + 3, "all nodes and pods", seconds=180, pause=1)
+
+    @contextmanager
+    def counting(self, title: str) -> Iterator[dict[str, RequestStream]]:
+        ingress, balancer = self.address("ingress/web"), self.address("service/web")
+        for address in (ingress, balancer):
+            self.client.do(lambda to=address: eventually(RequestStream(to).send_on_new_connection, to, pause=1))
+        streams = {
+            "Ingress": RequestStream(ingress),
+            "LoadBalancer": RequestStream(balancer),
+            "slow, by Ingress": RequestStream(ingress, per_second=2, pause_seconds=2),
+            "slow, by LoadBalancer": RequestStream(balancer, per_second=2, pause_seconds=2),
+            "keep-alive, by Ingress": RequestStream(ingress, per_second=2, keep_alive=True),
+        }
+        with sending(self.client, streams):
+            yield streams
+            print(f"== {title}")
+
+    @contextmanager
+    def switched_off(self, host: Host, skiff: Path) -> Iterator[str]:
+        """Stops a node and yields the command's output. Afterwards, starts it and waits for its pods."""
+        lan = Lan(host.directory.parent.name, NET)
+        containers = self.containers(host)
+        output = run(host, skiff, "down")
+        lan.switch.disconnect(host)
+        boot_at = time.monotonic() + POWER_OFF_SECONDS
+        yield output
+        time.sleep(max(0, boot_at - time.monotonic()))
+        lan.add(host)
+        run(host, skiff, "up", "--no-kubeconfig")
+        # The earlier version leaves stopped pods Ready.
+        eventually(lambda: not containers & self.containers(host), "new containers", pause=1)
+        self.wait_until_healthy()
+
+    def reboot_and_check(self, host: Host) -> None:
+        with self.switched_off(host, SKIFF) as output:
+            assert "warning" not in output
+            node = self.get(f"node/{host.name}", without=host)
+            assert find_condition(node, "Ready")["status"] != "True"
+            pods = self.get("pods", f"--field-selector=spec.nodeName={host.name}", without=host)["items"]
+            assert not any(is_condition_true(pod, "Ready") for pod in pods)
+            leases = self.get("leases", "-nkube-system", "kube-scheduler", "kube-controller-manager", without=host)
+            assert host.name not in [lease["spec"].get("holderIdentity") for lease in leases["items"]]
+
+    def reboot_all_and_check(self) -> None:
+        """Reboots the database's node, and then the others while one connection to it stays open."""
+        pods = {pod["metadata"]["uid"] for pod in self.get("pods")["items"]}
+        self.reboot_and_check(self.nodes[0])
+        address = self.address("service/database"), 5432
+        connection = self.client.do(
+            lambda: eventually(lambda: socket.create_connection(address, 30), "the database", retry_on=(OSError,))
+        )
+        with connection:
+            for host in self.nodes[1:]:
+                self.reboot_and_check(host)
+                connection.sendall(b"?")
+                assert connection.recv(1) == b"?"
+        assert {pod["metadata"]["uid"] for pod in self.get("pods")["items"]} == pods, "pods restart in place"
+
+
+def run(host: Host, skiff: Path, *words: str) -> str:
+    print(f"{time.strftime('%X')} {host.name}$ skiff {words[0]}", flush=True)
+    output = host.run(skiff, *words, timeout=900).stdout
+    print(output, flush=True)
+    return output
+
+
+@pytest.fixture
+def site() -> Iterator[Site]:
+    with lan_hosts(NET, "a", "b", "c", "client") as hosts:
+        created = Site(hosts[:3], hosts[3])
+        created.create(EARLIER)
+        yield created
+
+
+def test_reboots_and_an_upgrade_lose_at_most_a_twentieth_of_the_earlier_requests(site: Site) -> None:
+    with site.counting("reboots at 78240e613") as earlier:
+        for host in site.nodes:
+            with site.switched_off(host, EARLIER):
+                pass
+    with site.counting("upgrade") as upgrade:
+        for host in site.nodes:
+            run(host, SKIFF, "upgrade")
+            site.wait_until_healthy()
+    with site.counting("reboots") as reboots:
+        site.reboot_all_and_check()
+    for name in earlier:
+        failures = upgrade[name].failures + reboots[name].failures
+        assert len(failures) <= (len(earlier[name].failures) / 20 if name in COUNTED else 0), (name, failures)
+
+    outputs = [run(host, SKIFF, "down") for host in site.nodes]
+    assert ["handed over" in output for output in outputs] == [True, True, False], "the last one has no quorum"

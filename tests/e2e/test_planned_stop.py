@@ -125,7 +125,8 @@ class Site:
 
 def run(host: Host, skiff: Path, *words: str) -> str:
     print(f"{time.strftime('%X')} {host.name}$ skiff {words[0]}", flush=True)
-    output = host.run(skiff, *words, timeout=900).stdout
+    # Linux divides CPU time by session, and the client must not wait for this command.
+    output = host.run(skiff, *words, timeout=900, start_new_session=True).stdout
     print(output, flush=True)
     return output
 

@@ -43,7 +43,7 @@ class RequestStream:
             if response.status != 200:
                 raise http.client.HTTPException(response.status)
             if time.monotonic() - started > TIMEOUT_SECONDS + self.pause_seconds:
-                raise TimeoutError
+                raise TimeoutError("complete, but late")
         except (OSError, http.client.HTTPException) as error:
             self.failures.append(f"{time.strftime('%X')} {error!r}")
             connection.close()
@@ -82,4 +82,4 @@ def sending(client: Host, streams: Mapping[str, RequestStream]) -> Iterator[None
         for thread in threads:
             thread.join()
         for name, stream in streams.items():
-            print(f"{name}: {len(stream.failures)} of {stream.sent} failed", *stream.failures[:5], sep="\n    ")
+            print(f"{name}: {len(stream.failures)} of {stream.sent} failed", *stream.failures[:30], sep="\n    ")

@@ -1,6 +1,6 @@
 """The pods behind a Service, with their ports and state."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from controller_manager.views import Endpoint, EndpointPort, Node, ObjectReference, Pod, Service, ServicePort
@@ -60,12 +60,27 @@ def is_terminating(pod: Pod, node: Node | None) -> bool:
     return pod.metadata.deletionTimestamp is not None or (node is not None and node.is_withdrawn)
 
 
-def pod_to_endpoint(service: Service, backend: BackendPod, node: Node | None) -> Endpoint:
+def last_resorts(backends: Iterable[BackendPod], find_node: Callable[[str], Node | None]) -> set[str]:
+    """Returns the names of the pods that stay ready although their node has withdrawn, since no other can serve.
+
+    Unlike kube-proxy, DNS and the apiserver's calls of webhooks use only ready endpoints. A node could never report
+    Ready again if that write needed a webhook on the node itself.
+    """
+    names = set()
+    for pod in (backend.pod for backend in backends):
+        if pod.is_ready and pod.metadata.deletionTimestamp is None and (node := find_node(pod.spec.nodeName)):
+            if not node.is_withdrawn:
+                return set()
+            names.add(pod.metadata.name)
+    return names
+
+
+def pod_to_endpoint(service: Service, backend: BackendPod, node: Node | None, is_last_resort: bool) -> Endpoint:
     """Builds the pod's entry in an EndpointSlice."""
     pod = backend.pod
     serving = pod.is_ready
     terminating = is_terminating(pod, node)
-    ready = service.spec.publishNotReadyAddresses or (serving and not terminating)
+    ready = service.spec.publishNotReadyAddresses or is_last_resort or (serving and not terminating)
     zone = node.metadata.labels.get(ZONE_LABEL) if node is not None else None
     distribution = service.spec.trafficDistribution
     # KEP-4444 and KEP-3015: hints that direct clients in the same zone, or on the same node, to the endpoint.

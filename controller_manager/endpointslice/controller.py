@@ -184,14 +184,16 @@ class EndpointSliceController(Controller):
                 for endpoint_slice in existing
                 for endpoint in endpoint_slice.endpoints or ()
             }
-        for backend in membership.iter_backends(service, selected_pods(service, self._pods)):
+        backends = list(membership.iter_backends(service, selected_pods(service, self._pods)))
+        last_resorts = membership.last_resorts(backends, self._nodes.get)
+        for backend in backends:
             node_name = backend.pod.spec.nodeName
             node = self._nodes.get(node_name)
             if node is None and not service.spec.publishNotReadyAddresses:
                 description = f"Pod {backend.pod.metadata.name} for Service {service.metadata.key}"
                 errors.append(f"skipping {description}: Node {node_name} Not Found")
                 continue
-            entry = membership.pod_to_endpoint(service, backend, node)
+            entry = membership.pod_to_endpoint(service, backend, node, backend.pod.metadata.name in last_resorts)
             if existing_hints is not None:
                 entry = replace(entry, hints=existing_hints.get(slices.endpoint_key(entry)))
             desired.setdefault((backend.family, backend.ports), []).append(entry)

@@ -120,10 +120,13 @@ def _pod_addresses(
     service: views.Service, pods: Iterable[views.Pod], nodes: Informer[views.Node], family: str
 ) -> Iterator[AddressEntry]:
     publish_not_ready = service.spec.publishNotReadyAddresses
-    for backend in membership.iter_backends(service, pods):
+    backends = list(membership.iter_backends(service, pods))
+    last_resorts = membership.last_resorts(backends, nodes.get)
+    for backend in backends:
         if backend.family != family or (service.spec.ports and not backend.ports):
             continue
-        if publish_not_ready or not membership.is_terminating(backend.pod, nodes.get(backend.pod.spec.nodeName)):
+        is_terminating = membership.is_terminating(backend.pod, nodes.get(backend.pod.spec.nodeName))
+        if publish_not_ready or not is_terminating or backend.pod.metadata.name in last_resorts:
             meta = backend.pod.metadata
             node = backend.pod.spec.nodeName or None
             reference = views.ObjectReference("Pod", meta.namespace, meta.name, meta.uid)

@@ -62,7 +62,7 @@ def _inspect_endpoints(name: str, slices: Iterable[Obj], traffic: NodeTraffic) -
         service = endpoint_slice["metadata"]["namespace"], labels.get(SERVICE_NAME, "")
         for endpoint in endpoint_slice.get("endpoints") or ():
             conditions = endpoint.get("conditions") or {}
-            # With publishNotReadyAddresses, a terminating endpoint stays ready.
+            # With publishNotReadyAddresses, or as a last resort, a terminating endpoint stays ready.
             is_ready = conditions.get("ready") is not False and not conditions.get("terminating")
             if endpoint.get("nodeName") != name:
                 if is_ready:

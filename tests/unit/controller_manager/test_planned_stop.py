@@ -20,7 +20,8 @@ def not_ready(reason: str = planned_stop.STOPPING, **spec: Any) -> dict[str, Any
 
 @pytest.mark.parametrize("reason", [*sorted(planned_stop.REASONS), "KubeletNotReady"])
 def test_endpoints_become_a_last_resort(reason: str) -> None:
-    caches, slices, endpoints = setting(pod("a", ip="10.0.0.1"))
+    caches, slices, endpoints = setting(pod("a", ip="10.0.0.1"), pod("b", ip="10.0.0.2", node="n2"))
+    caches.put(NODES, node("n2"))
     keys: list[str] = []
     slices.watch(keys.append)
     endpoints.watch(keys.append)
@@ -28,9 +29,21 @@ def test_endpoints_become_a_last_resort(reason: str) -> None:
     caches.put(NODES, not_ready(reason))
     is_planned = reason in planned_stop.REASONS
     assert keys == ["x/web", "x/web"] * is_planned
-    [endpoint] = creates(slices.reconcile("x/web", NOW))[0].body["endpoints"]
+    [endpoint] = [e for e in creates(slices.reconcile("x/web", NOW))[0].body["endpoints"] if e["nodeName"] == "n1"]
     assert endpoint["conditions"] == {"ready": not is_planned, "serving": True, "terminating": is_planned}
-    assert bool(creates(endpoints.reconcile("x/web", NOW))[0].body["subsets"]) != is_planned
+    assert ("10.0.0.1" in str(creates(endpoints.reconcile("x/web", NOW))[0].body["subsets"])) != is_planned
+
+
+def test_the_only_serving_pod_stays_ready_for_webhook_calls_and_dns() -> None:
+    deleted = pod("deleted", ip="10.0.0.3", meta={"deletionTimestamp": THEN})
+    caches, slices, endpoints = setting(pod("a"), pod("b", ip="10.0.0.2", node="n2", ready=False), deleted)
+    caches.put(NODES, node("n2"))
+    caches.put(NODES, not_ready(planned_stop.STOPPED))
+    listed = creates(slices.reconcile("x/web", NOW))[0].body["endpoints"]
+    [ready] = [endpoint for endpoint in listed if endpoint["conditions"]["ready"]]
+    assert (ready["addresses"], ready["conditions"]["terminating"]) == (["10.0.0.1"], True)
+    [subset] = creates(endpoints.reconcile("x/web", NOW))[0].body["subsets"]
+    assert [address["ip"] for address in subset["addresses"]] == ["10.0.0.1"]
 
 
 def test_pods_are_not_evicted_until_the_node_is_lost() -> None:

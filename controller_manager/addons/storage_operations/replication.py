@@ -97,6 +97,10 @@ def next_transfer(
         # Also after a success, since the cached records may not show its result yet.
         pause = max(RETRY_SECONDS, took) if last.status.phase == Phase.FAILED else 5.0
         due = max(due, ended + pause) if ended <= now + RETRY_SECONDS else due
+        # A drain can be stuck for days while the pods keep writing, so its attempts alternate with replications.
+        is_stuck = spec.type == "Migrate" and last.status.phase == Phase.FAILED
+        if is_stuck and not running and abs(now - oldest) >= policy.interval and any(p.spec.nodeName for p in active):
+            spec = TransferSpec("Replicate", volumes, source=source)
     return due, spec
 
 

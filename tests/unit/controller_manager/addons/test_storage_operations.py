@@ -193,6 +193,18 @@ def test_a_denied_eviction_moves_the_volume_until_it_expires(is_cordoned: bool, 
     assert (REQUEST_ANNOTATION in str(patches(harness.plan()))) != is_cordoned
 
 
+@pytest.mark.parametrize(("age", "expected"), [(0, "Migrate"), (600, "Replicate")])
+def test_a_stuck_drain_does_not_end_replication(age: int, expected: str) -> None:
+    harness = Harness(OPTED_IN, replica=Replica("b", NOW - age))
+    harness.node("a", LIVE, unschedulable=True)
+    harness.pod("1", annotations={REQUEST_ANNOTATION: timestamps.format(NOW + 60)})
+    harness.finish("x", 0, "Failed")
+    assert not harness.created(after=30)
+    assert [spec["type"] for spec in harness.created(after=61)] == [expected]
+    harness.finish("x", 61, "Failed")
+    assert [spec["type"] for spec in harness.created(after=122)] == ["Migrate"]
+
+
 @pytest.mark.parametrize(("phase", "is_released"), [("Running", False), ("Switching", False), ("Failed", True)])
 def test_a_pod_is_released_if_its_coordinator_has_not_done_so(phase: str, is_released: bool) -> None:
     harness = Harness(OPTED_IN, replica=Replica("b", NOW))

@@ -52,6 +52,16 @@ class TeardownContext:
     clock: Clock = field(default_factory=SystemClock)
     #: Whether the cluster continues on other control-plane nodes.
     has_left: bool = False
+    #: The seconds spent waiting for transfers.
+    waited: float = 0.0
+
+    @property
+    def max_wait(self) -> float | None:
+        """The seconds that remain for transfers and the handover together.
+
+        Whoever caps the grace periods has a time limit, as a node in a container does, and the pods matter more.
+        """
+        return None if self.max_grace is None else max(0, self.max_grace / 2 - self.waited)
 
     @property
     def node(self) -> ClusterSettings | None:
@@ -105,7 +115,12 @@ def _stop_transient_unit(context: TeardownContext) -> None:
 
 
 async def _wait_for_transfers(context: TeardownContext) -> None:
-    await running_transfers.wait(context.layout, context.max_grace, context.clock, context.report)
+    if launch.is_shutting_down(context.layout):  # `skiff down` stops the unit, which runs `skiff down` again
+        return
+    started = context.clock.monotonic()
+    limit = None if context.max_wait is None else int(context.max_wait / 2)
+    await running_transfers.wait(context.layout, limit, context.clock, context.report)
+    context.waited += context.clock.monotonic() - started
 
 
 async def _begin_shutdown(context: TeardownContext) -> None:
@@ -142,9 +157,7 @@ async def _hand_over_and_stop_pods(context: TeardownContext) -> None:
     # A node that is not running may be a copy, which must not speak for the original.
     if node and node.pods and (_running_components(layout) or launch.containerd_shim_pids(layout)):
         stop_pods = partial(_stop_pods, context)
-        # Whoever caps the grace periods has a time limit, as a node in a container does, and the pods matter more.
-        max_wait = None if context.max_grace is None else context.max_grace / 2
-        await handover.around(stop_pods, node.node_name, layout, max_wait, context.clock, context.report)
+        await handover.around(stop_pods, node.node_name, layout, context.max_wait, context.clock, context.report)
     else:
         await _stop_pods(context)
 

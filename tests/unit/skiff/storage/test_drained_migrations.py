@@ -114,7 +114,7 @@ async def test_the_pod_stays_until_the_drain_has_seen_it_stop(tmp_path: Path, mo
     assert cluster.drained_with == "b"
 
 
-@pytest.mark.parametrize(("grace", "seconds"), [(None, running_transfers.WAIT_SECONDS), (5, 5), (0, 0)])
+@pytest.mark.parametrize(("grace", "seconds"), [(None, running_transfers.WAIT_SECONDS), (30, 7), (0, 0)])
 async def test_down_waits_a_bounded_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, grace: int | None, seconds: int
 ) -> None:
@@ -126,5 +126,9 @@ async def test_down_waits_a_bounded_time(
     async with cluster.agent("a", None) as agent:
         await agent.call(NodeVolumes.inspect, "pvc-1")
         await phase.run(context)
+        with monkeypatch.context() as exec_stop:
+            exec_stop.setattr("skiff.node.supervisor.launch.is_shutting_down", lambda _: True)
+            await phase.run(context)
     await phase.run(context)
     assert clock.monotonic() == seconds
+    assert context.max_wait == (None if grace is None else grace / 2 - seconds)

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import click
 
-from apimachinery.conditions import is_condition_true
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from contracts.maintenance import MaintenanceSpec
@@ -24,6 +23,7 @@ from skiff.node.config.settings import DELETE_HINT
 from skiff.node.membership import etcd_members, node_versions, pod_network, quorum_recovery
 from skiff.pki import config_maps, revocation
 from skiff.pki.forced_deletion import force_delete
+from skiff.storage.cluster import is_ready, is_running
 
 #: How long controllers have to finalize a removed Node.
 FINALIZER_GRACE_SECONDS = 10.0
@@ -125,8 +125,9 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
                 f"{name} is not a node of this cluster; see `kubectl get nodes`. --force locks out a node that "
                 "was deleted earlier"
             )
-        if node_object and is_condition_true(node_object, "Ready") and not (was_member or force):
-            raise CommandError(f"{name} is Ready; {STILL_RUNNING}")
+        if node_object and is_running(node_object) and not (was_member or force):
+            state = "Ready" if is_ready(node_object) else "stopping or starting, and its pods may run"
+            raise CommandError(f"{name} is {state}; {STILL_RUNNING}")
         # First, so that the node cannot register again, and a repeated command still finds it.
         unconfirmed = None
         try:

@@ -89,12 +89,17 @@ def is_ready(node: Obj | None) -> bool:
     return node is not None and is_condition_true(node, "Ready")
 
 
+def is_running(node: Obj) -> bool:
+    """Returns whether a node is Ready, or says that its pods may run although it is stopping or starting."""
+    return is_ready(node) or find_condition(node, "Ready").get("reason") in (STOPPING, STARTING)
+
+
 def is_declared_off(node: Obj | None) -> bool:
     """Returns whether the owner has said that a node is off, by deleting or tainting it."""
     if node is None:
         return True
-    is_running = is_ready(node) or find_condition(node, "Ready").get("reason") in (STOPPING, STARTING)
-    return not is_running and any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in node["spec"].get("taints") or ())
+    taints = node["spec"].get("taints") or ()
+    return not is_running(node) and any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in taints)
 
 
 def pods_using(volumes: Iterable[Volume], pods: Iterable[Obj]) -> list[Obj]:

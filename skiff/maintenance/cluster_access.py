@@ -1,9 +1,10 @@
 """Reads the snapshot, and signs calls to agents. Functions raise CommandError, StatusError or TransportError."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TypeVar
 
+from apimachinery import Obj
 from contracts.volumes import VOLUMES
 from skiff.maintenance.snapshot import Snapshot
 from skiff.node.config import settings
@@ -13,16 +14,26 @@ from skiff.pki import rotation_record
 from skiff.storage.agent.maintenance import MaintenanceGrant, NodeMaintenance, Verb
 from skiff.storage.agent.maintenance_job import Job
 from skiff.storage.agent_client import Agent
-from skiff.storage.cluster import Cluster
+from skiff.storage.cluster import Cluster, is_ready
 
+#: No kubelet may set it.
+ROLE_LABEL = "node-role.kubernetes.io/control-plane"
 MAX_PARALLEL_NODES = 8
 T = TypeVar("T")
 
 
+def control_plane_nodes(nodes: Mapping[str, Obj]) -> set[str]:
+    return {name for name, node in nodes.items() if ROLE_LABEL in node["metadata"].get("labels", ())}
+
+
 async def read_snapshot(cluster: Cluster) -> Snapshot:
     problem = await control_plane_problem(cluster)  # first, since it may take seconds
+    nodes = await cluster.nodes()
+    # The member and the apiserver of a stopping node respond until its pods have stopped.
+    if down := [name for name in control_plane_nodes(nodes) if not is_ready(nodes[name])]:
+        problem = problem or f"control-plane node {min(down)} is not Ready"
     return Snapshot(
-        nodes=await cluster.nodes(),
+        nodes=nodes,
         pods=await cluster.pods(),
         controllers=[
             controller | {"kind": kind}

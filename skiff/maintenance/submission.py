@@ -33,8 +33,6 @@ from skiff.storage.agent_client import AgentError, UnknownMethodError
 from skiff.storage.cluster import Cluster, is_ready
 from skiff.storage.operation import FAILURES, ClaimedOperation, describe_failure
 
-#: No kubelet may set it.
-ROLE_LABEL = "node-role.kubernetes.io/control-plane"
 UPLOAD_BYTES = 1 << 20
 KEPT_BACKUPS = 3
 POLL_SECONDS = 1.0
@@ -51,7 +49,7 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
     """Plans an operation on the requested nodes, or on all if it names none. Changes nothing."""
     snapshot = await cluster_access.read_snapshot(cluster)
     members = {cluster.node_name, *await node_versions.recorded_versions(cluster.client)}
-    members |= {name for name, node in snapshot.nodes.items() if ROLE_LABEL in node["metadata"].get("labels", ())}
+    members |= cluster_access.control_plane_nodes(snapshot.nodes)
     control_plane = ControlPlane(members, cluster.node_name, bool(settings.require(cluster.layout).etcd_servers))
 
     async def inspect(name: str) -> HostFacts | str:

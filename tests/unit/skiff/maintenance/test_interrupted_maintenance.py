@@ -11,6 +11,7 @@ from skiff.alerts import aggregation
 from skiff.errors import CommandError
 from skiff.node.health import maintenance
 from skiff.storage.agent.maintenance_job import Job, JobRecord, JobState, JobStore
+from tests.unit.skiff.maintenance import objects
 from tests.unit.skiff.maintenance.fake_cluster import FakeCluster
 
 
@@ -92,3 +93,12 @@ def test_an_upgrade_whose_process_has_died_is_a_failure(fake: FakeCluster) -> No
     with store.lock(wait=False):
         assert store.result("uid") == (JobState.RUNNING, "")
     assert store.result("uid") == (JobState.FAILED, "its upgrade was interrupted")
+
+
+async def test_no_node_reboots_while_a_member_outside_the_plan_is_stopping(fake: FakeCluster) -> None:
+    member = fake.objects["/api/v1/nodes/d"] = objects.set_ready(objects.node("d"), False)
+    member["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = ""
+    await fake.submit("Reboot")
+    await fake.coordinate()
+    assert not fake.changed
+    assert "control-plane node d is not Ready" in fake.status["message"]

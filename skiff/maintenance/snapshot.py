@@ -51,9 +51,13 @@ class Workload:
     def ready(self, stale_containers: Collection[str] = ()) -> int:
         return sum(is_serving(pod) and container_ids(pod).isdisjoint(stale_containers) for pod in self.pods)
 
-    def missing(self, ready_before: int, stale_containers: Collection[str] = ()) -> int:
-        """Returns how many Ready pods it has lost, other than by being scaled down."""
-        desired = len(self.pods) if self.replicas is None else self.replicas
+    def missing(self, ready_before: int, stale_containers: Collection[str] = (), *, is_drained: bool = False) -> int:
+        """Returns how many Ready pods it has lost, other than by being scaled down.
+
+        With an unknown controller, fewer pods mean that it was scaled down, unless a drain evicts some of them.
+        """
+        assumed = ready_before if is_drained else len(self.pods)
+        desired = assumed if self.replicas is None else self.replicas
         return max(0, min(ready_before, desired) - self.ready(stale_containers))
 
     @property
@@ -94,7 +98,9 @@ class Snapshot:
             found[uid] = Workload(f"{controller['kind']} {key_of(controller)}", replicas)
         for pod in self.pods:
             if pod["spec"].get("restartPolicy", "Always") == "Always":
-                workload = found.setdefault(self.workload_id(pod), Workload(f"pod {key_of(pod)}", None))
+                owner = None if is_mirror_pod(pod) else controller_of(pod)
+                title = f"the workload of pod {key_of(pod)}" if owner else f"pod {key_of(pod)}"
+                workload = found.setdefault(self.workload_id(pod), Workload(title, None))
                 workload.pods.append(pod)
         return found
 

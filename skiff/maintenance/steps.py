@@ -49,6 +49,8 @@ class MaintenanceCheckpoint(msgspec.Struct, frozen=True, kw_only=True):
     ready_before: dict[str, int] = {}
     #: The UIDs of the pods to evict. A replacement that tolerates the cordon is not evicted again.
     evictions: frozenset[str] = frozenset()
+    #: The UIDs of their workloads.
+    drained_workloads: frozenset[str] = frozenset()
     #: The node's containers before its reboot. Until its kubelet reports again, the API may call them Ready.
     stale_containers: frozenset[str] = frozenset()
     failure: str = ""
@@ -154,7 +156,8 @@ class _NodeTurn:
             return Wait("its cordon", (SetCordon(self._node, True),))
         pods = self.snapshot.drainable_pods(self.checkpoint.node)
         evictions = frozenset(uid_of(pod) for pod in pods if not self.snapshot.reason_to_stay(pod))
-        return self._enter(Step.DRAIN, evictions=evictions)
+        drained = frozenset(self.snapshot.workload_id(pod) for pod in pods if uid_of(pod) in evictions)
+        return self._enter(Step.DRAIN, evictions=evictions, drained_workloads=drained)
 
     def drain(self) -> Decision:
         """Evicts one Ready pod of each workload at a time, so that it keeps serving even without a budget."""
@@ -165,9 +168,10 @@ class _NodeTurn:
                 continue
             workload_id = self.snapshot.workload_id(pod)
             workload = self.snapshot.workloads.get(workload_id)
+            ready_before = self.checkpoint.ready_before.get(workload_id, 0)
             if is_terminating(pod):
                 terminating.append(pod)
-            elif workload is None or not workload.missing(self.checkpoint.ready_before.get(workload_id, 0)):
+            elif workload is None or not workload.missing(ready_before, is_drained=True):
                 evicted.setdefault(workload_id, pod)
         if pods := list(evicted.values()):
             return Wait(f"the eviction of pod {key_of(pods[0])}", tuple(map(Evict, pods)))
@@ -224,8 +228,10 @@ class _NodeTurn:
         """Before the reboot, pods that fit nowhere else are not waited for: they need this node back."""
         stale = () if is_cordoned else self.checkpoint.stale_containers
         for uid, ready in self.checkpoint.ready_before.items():
-            workload = self.snapshot.workloads.get(uid)
-            if workload and workload.missing(ready, stale) > (workload.unschedulable if is_cordoned else 0):
+            if (workload := self.snapshot.workloads.get(uid)) is None:
+                continue
+            missing = workload.missing(ready, stale, is_drained=uid in self.checkpoint.drained_workloads)
+            if missing > (workload.unschedulable if is_cordoned else 0):
                 return Wait(f"{workload.title} to be Ready again")
         return None
 

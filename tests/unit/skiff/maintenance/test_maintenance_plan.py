@@ -117,3 +117,14 @@ def test_the_last_replica_is_not_evicted_if_a_replacement_fits_nowhere() -> None
     result = decision(Step.DRAIN, snapshot, ready_before={"x": 2}, evictions=frozenset({"x-1", "x-2"}))
     assert isinstance(result, MaintenanceCheckpoint)
     assert result.step == Step.START
+
+
+@pytest.mark.parametrize("second_node", "ab")
+def test_the_replacement_from_an_operator_is_awaited_before_it_exists(second_node: str) -> None:
+    pods = [pod("x-1", "a", kind="Database"), pod("x-2", second_node, kind="Database")]
+    draining = decision(
+        Step.CORDON, Snapshot(NODES | {"a": node("a", unschedulable=True)}, pods), ready_before={"x": 2}
+    )
+    assert isinstance(draining, MaintenanceCheckpoint)
+    result = decide(draining, Snapshot(NODES, pods[1:]), JobReport(JobState.PREPARED, is_ready=True), 60)
+    assert result == Wait("the workload of pod shop/x-2 to be Ready again")

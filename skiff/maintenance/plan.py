@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from apimachinery import Obj
 from contracts.maintenance import MaintenanceSpec
-from skiff.maintenance.snapshot import Snapshot, is_serving, key_of, uid_of
+from skiff.maintenance.snapshot import Snapshot, is_serving, is_terminating, key_of, uid_of
 from skiff.node.host.package_files import Package
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent.maintenance import HostFacts
@@ -97,6 +98,15 @@ def _host_obstacles(name: str, facts: HostFacts, package: Package | None, needs_
         yield f"node {name} has {facts.free_bytes // 10**6} MB free, but needs {required // 10**6} MB; free some space"
 
 
+def _protects_unready(budget: Obj, pod: Obj) -> bool:
+    """Returns whether a PodDisruptionBudget forbids the eviction of a pod although that is not Ready (KEP-3017)."""
+    if pod["status"].get("phase") == "Pending" or is_terminating(pod):
+        return False
+    status = budget.get("status", {})
+    is_met = status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
+    return not is_met and budget["spec"].get("unhealthyPodEvictionPolicy") != "AlwaysAllow"
+
+
 def _plan_drain(plan: Plan, name: str, snapshot: Snapshot) -> None:
     if snapshot.nodes.get(name, {}).get("spec", {}).get("unschedulable"):
         plan.lines.append("  it is cordoned, and stays so")
@@ -110,7 +120,10 @@ def _plan_drain(plan: Plan, name: str, snapshot: Snapshot) -> None:
             plan.lines.append(f"  downtime: pod {key_of(pod)} is evicted, and has no other Ready replica")
     if evicted := sum(not reason for reason in reasons.values()):
         plan.lines.append(f"  pods that move to other nodes: {evicted}")
-    for budget, selected in snapshot.budgets_of(list(filter(is_serving, pods))):
+    for budget, matching in snapshot.budgets_of(pods):
+        selected = list(filter(is_serving, matching))
+        if not (selected or any(_protects_unready(budget, pod) for pod in matching if not reasons[uid_of(pod)])):
+            continue
         title = f"PodDisruptionBudget {key_of(budget)}"
         status = budget.get("status", {})
         # Evicted pods leave one by one, but those that stay are down together.

@@ -128,3 +128,13 @@ def test_the_replacement_from_an_operator_is_awaited_before_it_exists(second_nod
     assert isinstance(draining, MaintenanceCheckpoint)
     result = decide(draining, Snapshot(NODES, pods[1:]), JobReport(JobState.PREPARED, is_ready=True), 60)
     assert result == Wait("the workload of pod shop/x-2 to be Ready again")
+
+
+@pytest.mark.parametrize(
+    ("spec", "policy", "is_rejected"), [({}, None, True), ({}, "AlwaysAllow", False), (HOST_DATA, None, False)]
+)
+def test_the_budget_of_a_crashing_pod_is_checked_too(spec: Obj, policy: str | None, is_rejected: bool) -> None:
+    strict = budget("x", 1, 1, 0)
+    strict["spec"]["unhealthyPodEvictionPolicy"] = policy
+    snapshot = Snapshot(NODES, [set_ready(pod("x-1", "a", **spec), False)], budgets=[strict])
+    assert ("can never be met" in str(plan(REBOOT, snapshot=snapshot).obstacles)) == is_rejected

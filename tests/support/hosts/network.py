@@ -1,13 +1,17 @@
 """Connects test hosts: a `Switch` for any topology, and `lan_hosts` for the usual one."""
 
 import hashlib
+import os
 import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
+from tests.support.hosts.guest import Guest, GuestSpec
 from tests.support.hosts.host import NO_DIRECTORY, Host
+from tests.support.hosts.packages import derive_package
 
 
 class Switch(Host):
@@ -66,13 +70,19 @@ class Lan:
 
     def add(self, host: Host, gateway: str = "") -> None:
         """Creates and connects a host. Without a gateway, its default route leads nowhere."""
+        if isinstance(host, Guest):
+            self.switch.connect(host.create(gateway).outside, "")
+            host.outside.ip("link set eth0 master cable")
+            host.boot()
+            return
         host.create().sh("echo 1 > /proc/sys/net/ipv4/conf/all/arp_notify")  # announces addresses, as DHCP clients do
         self.switch.connect(host, f"{host.address}/24")
         host.ip(f"route add default via {gateway}" if gateway else "route add default dev eth0")
 
     def close(self, hosts: Sequence[Host]) -> None:
-        for host in (*hosts, self.switch):
-            host.close()
+        with ExitStack() as stack:  # closes the others too if a guest reports a crash
+            for host in (self.switch, *reversed(hosts)):
+                stack.callback(host.close)
 
 
 @contextmanager
@@ -87,12 +97,22 @@ def state_directories() -> Iterator[Path]:
 
 
 @contextmanager
-def lan_hosts(net: str, *names: str) -> Iterator[list[Host]]:
-    """Yields hosts with the addresses `net`.1, `net`.2 and so on. Afterwards, removes those then in the list."""
+def lan_hosts(net: str, *names: str, guests: Mapping[str, GuestSpec] | None = None) -> Iterator[list[Host]]:
+    """Yields hosts with the addresses `net`.1, `net`.2 and so on. Afterwards, removes those then in the list.
+
+    The hosts named in `guests` have their own kernel. The default is SKIFF_TEST_GUESTS: names with commas, or "all".
+    """
+    if guests is None:
+        chosen = os.environ.get("SKIFF_TEST_GUESTS", "").split(",")
+        guests = {name: GuestSpec() for name in names if name in chosen or chosen == ["all"]}
     with state_directories() as directory:
         lan = Lan(directory.name, net)
         hosts = [lan.host(name, number, directory / name) for number, name in enumerate(names, 1)]
         try:
+            default_package = None if all(spec.package for spec in guests.values()) else derive_package(directory)
+            for name, spec in guests.items():
+                index = names.index(name)
+                hosts[index] = Guest(hosts[index], replace(spec, package=spec.package or default_package))
             lan.create(hosts)
             yield hosts
         finally:
@@ -102,3 +122,11 @@ def lan_hosts(net: str, *names: str) -> Iterator[list[Host]]:
                 if (host.directory / "kubelet").exists():  # containers leave mounts
                     host.delete_node()
             lan.close(hosts)
+
+
+@contextmanager
+def single_guest(spec: GuestSpec | None = None, net: str = "10.89.79") -> Iterator[Guest]:
+    """Yields one host with its own kernel, at the address `net`.1."""
+    with lan_hosts(net, "guest", guests={"guest": spec or GuestSpec()}) as [guest]:
+        assert isinstance(guest, Guest)
+        yield guest

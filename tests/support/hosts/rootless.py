@@ -43,9 +43,13 @@ class User:
     path: str
     kubeconfig: str = ""
     name: str = NAME
+    #: Returns the command line that runs its arguments in a login session of NAME, if the host has logins.
+    in_login: Callable[..., list[str]] | None = None
 
     def command(self, script: str) -> list[str]:
         """Returns the command line that runs a shell script as this user, in the home directory."""
+        if self.in_login and self.name == NAME:
+            return self.in_login("env", f"KUBECONFIG={self.kubeconfig}", "sh", "-ec", script)
         identity = "setpriv", f"--reuid={self.name}", f"--regid={self.name}", "--clear-groups"
         environment = "env", "-i", f"--chdir={self.home}", f"HOME={self.home}", f"PATH={self.path}", "LANG=C.UTF-8"
         return self.as_root(*identity, *environment, f"KUBECONFIG={self.kubeconfig}", "sh", "-ec", script)
@@ -69,7 +73,8 @@ class User:
         return [
             command
             for namespace, owner, command in others
-            if (namespace != first[0] or owner == self.name) and not re.search("systemd|sd-pam|dbus|defunct", command)
+            if (namespace != first[0] or owner == self.name)
+            and not re.search("systemd|sd-pam|dbus|defunct|sshd", command)
         ]
 
     def start_cluster(self, flags: str = "") -> tuple[int, str]:

@@ -182,7 +182,7 @@ def is_unit_active(layout: Layout) -> bool:
 
 
 def is_exec_stop(layout: Layout) -> bool:
-    """Returns whether this process is the unit's ExecStop, for which systemd sets SERVICE_RESULT."""
+    """Returns whether this process is the unit's ExecStop or ExecStopPost, for which systemd sets SERVICE_RESULT."""
     return "SERVICE_RESULT" in os.environ and _state(layout) == "deactivating"
 
 

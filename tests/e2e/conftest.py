@@ -34,6 +34,7 @@ ASKED_FOR = {
     "SKIFF_TEST_BACKUP_COUNT": "test_backup_consistency.py",
     "SKIFF_TEST_CREDENTIALS": "test_credentials.py",
     "SKIFF_TEST_UNRELIABLE_STORAGE": "test_unreliable_storage.py",
+    "SKIFF_TEST_GUESTS": "guests",
     "SKIFF_TEST_HARDENED": "test_profile.py",
     "SKIFF_TEST_HEALTH": "test_health.py",
     "SKIFF_TEST_IMPORT": "test_import.py",

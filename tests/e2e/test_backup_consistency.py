@@ -54,11 +54,11 @@ psql -Atc "select count(*), (select sum(delta) from pgbench_history) = all(array
 ENVIRONMENT = {"PATH": "/opt/bin:/bin:/usr/bin", "PGHOST": "/tmp", "PGUSER": "postgres", "PGDATA": "/data/pg"}
 
 
-def deploy(control_plane: Host, node: Host, script: str) -> None:
+def deploy(control_plane: Host, node: Host, script: str, tools: Path = TOOLS) -> None:
     """Runs a script in the pod app-0, in a namespace of the node's name. One failed probe would end the pod."""
     paths = {
-        "/opt": TOOLS,
-        str(TOOLS): TOOLS,
+        "/opt": tools,
+        str(tools): tools,
         **{path: Path(path) for path in ("/lib", "/lib64") if os.path.isdir(path)},
     }
     mounts = [{"name": f"v{index}", "mountPath": path, "readOnly": True} for index, path in enumerate(paths)]
@@ -122,6 +122,22 @@ def cpu_contention() -> Iterator[None]:
             process.wait()
 
 
+def restore_volume(spare: Host, node: Host, location: str, output: str) -> tuple[re.Match[str], Path]:
+    """Restores a node's volume from the backup that printed `output`. Returns the line with its mark, and its path."""
+    written = re.search(r"backup (\w+) is in", output)
+    assert written, output
+    layout = Layout.of(spare.directory)
+    shutil.rmtree(layout.state, ignore_errors=True)
+    settings.save(layout.settings, ClusterSettings(node_name="spare", node_ip=spare.address, pods=False))
+    flags = f"--repository={location}", f"--snapshot={written[1]}", "--volumes-only", f"--node={node.name}"
+    restore = spare.skiff("restore", *flags, check=False)
+    mark = re.search(r"restoring PVC \S+ \((\w+).*\)", restore.stdout + restore.stderr)
+    assert mark, restore
+    assert restore.returncode == (0 if mark[1] == "consistent" else 3), restore
+    [volume] = layout.default_volumes.glob("pvc-*")
+    return mark, volume
+
+
 class Site:
     """The control-plane nodes a (SQLite) and b (PostgreSQL), the worker c (SQLite), an S3 server and a spare host."""
 
@@ -148,17 +164,7 @@ class Site:
         with cpu_contention():
             coordinator = self.a if node is self.worker else node
             backup = coordinator.skiff("backup", "create", f"--repository={location}", check=False, timeout=900)
-        written = re.search(r"backup (\w+) is in", backup.stdout + backup.stderr)
-        assert written, backup
-        layout = Layout.of(self.spare.directory)
-        shutil.rmtree(layout.state, ignore_errors=True)
-        settings.save(layout.settings, ClusterSettings(node_name="spare", node_ip=self.spare.address, pods=False))
-        flags = f"--repository={location}", f"--snapshot={written[1]}", "--volumes-only", f"--node={node.name}"
-        restore = self.spare.skiff("restore", *flags, check=False)
-        mark = re.search(r"restoring PVC \S+ \((\w+).*\)", restore.stdout + restore.stderr)
-        assert mark, restore
-        assert restore.returncode == (0 if mark[1] == "consistent" else 3), restore
-        [volume] = layout.default_volumes.glob("pvc-*")
+        mark, volume = restore_volume(self.spare, node, location, backup.stdout + backup.stderr)
         self.spare.sh(f"PGDATA=/data/pg; {after_restore}".replace("/data", str(volume)))
         damage = (postgres_damage if node is self.b else sqlite_damage)(volume)
         print(mark[0], damage or "intact", *re.findall("may be corrupt: .*", backup.stderr), flush=True)

@@ -6,13 +6,22 @@ from dataclasses import replace
 
 import pytest
 
+from tests.e2e.cluster import ROOT
 from tests.e2e.virtual_machine import Machine
+from tests.support.hosts.guest import GuestSpec
 from tests.support.hosts.host import Host
-from tests.support.hosts.rootless import NAME, User, rootless_host
+from tests.support.hosts.network import single_guest
+from tests.support.hosts.rootless import ADDRESS, NAME, User, rootless_host
 
 
 @pytest.fixture(scope="session")
 def host_and_user() -> Iterator[tuple[Host, User]]:
+    if os.environ.get("SKIFF_TEST_GUESTS"):
+        with single_guest(GuestSpec(shared=[ROOT / "deploy/samples"]), ADDRESS.rpartition(".")[0]) as guest:
+            user = User(guest.command, f"/home/{NAME}", "/usr/bin", in_login=guest.login_command)
+            guest.sh("test -e /proc/sys/net/bridge || modprobe br_netfilter")  # as docs/rootless.md says
+            yield guest, user
+        return
     if not os.environ.get("SKIFF_TEST_VM"):
         with rootless_host() as pair:
             yield pair

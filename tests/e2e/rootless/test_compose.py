@@ -86,11 +86,13 @@ def check_features(user: User, address: str) -> None:
     assert user.sh("skiffctl -n features get all,pvc,secrets -o name") == ""
 
 
-def test_flask_and_postgresql_keep_their_data(user: User, tmp_path: Path) -> None:
+def test_flask_and_postgresql_keep_their_data(host: Host, user: User, tmp_path: Path) -> None:
     root = images.python(tmp_path / "root", "flask", "psycopg2-binary", "pip", more=["postgresql"])
     user.write("base/Dockerfile", BASE_IMAGES)
     unused = [f"--exclude={pattern}" for pattern in ("libLLVM*", "libz3*", "bitcode", "perl*", "i18n")]
-    subprocess.run(["tar", "-cf", f"{user.home}/base/root.tar", *unused, "-C", root, "."], check=True)
+    subprocess.run(
+        ["tar", "-b512", "-cf", host.path(f"{user.home}/base/root.tar"), *unused, "-C", root, "."], check=True
+    )
     shutil.rmtree(root)
     builds = "skiff image build -t python:3-slim --target=python base && skiff image build -t postgres:15 base"
     user.sh(

@@ -31,6 +31,7 @@ from kubelet.node.eviction_manager import EvictionManager
 from kubelet.node.host_ports import HostPortChecker
 from kubelet.node.lease import NodeLease
 from kubelet.node.node_status import NodeStatusManager
+from kubelet.node.oom_watcher import OomWatcher
 from kubelet.node.shutdown import ShutdownManager
 from kubelet.server.middleware import AuthMiddleware, HealthApp, LazyApiApp
 from kubelet.server.stats import StatsProvider
@@ -44,6 +45,7 @@ from serving.http_server import HttpServer, HttpsServer
 log = logging.getLogger(__name__)
 #: The limit on concurrent API requests for pods. Node lease and status updates bypass it.
 MAX_CONCURRENT_POD_REQUESTS = 16
+ALLOCATABLE_RETRY_SECONDS = 10.0
 
 
 async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
@@ -114,8 +116,7 @@ class KubeletService:
         agent = self._agent
         await asyncio.to_thread(restrict_volume_dirs, settings.root)
         if settings.cgroups_per_qos:
-            limits = node_cgroup(agent.machine.cpus, agent.machine.memory_bytes, settings.reserved)
-            await asyncio.to_thread(agent.cgroups.ensure, settings.cgroup_root, limits)
+            await self._limit_all_pods()
             await asyncio.to_thread(agent.cgroups.restore_burstable_shares, settings.cgroup_root)
         await asyncio.to_thread(self._certificate.prepare, agent.state.ips)
         client_ca = settings.client_ca_file
@@ -148,6 +149,17 @@ class KubeletService:
         finally:
             for server in servers:
                 await server.stop()
+
+    async def _limit_all_pods(self) -> bool:
+        """Limits the kubepods cgroup to what is not reserved. Returns False while pods use more."""
+        agent = self._agent
+        limits = node_cgroup(agent.machine.cpus, agent.machine.memory_bytes, self._settings.reserved)
+        return await asyncio.to_thread(agent.cgroups.ensure, self._settings.cgroup_root, limits, reclaim=True)
+
+    async def _enforce_allocatable(self) -> None:
+        """Applies a larger reservation as soon as evictions have made room for it."""
+        while self._settings.cgroups_per_qos and not await self._limit_all_pods():
+            await self._clock.sleep(ALLOCATABLE_RETRY_SECONDS)
 
     def _background_tasks(self) -> list[Callable[[], Coroutine[Any, Any, None]]]:
         agent, settings, clock = self._agent, self._settings, self._clock
@@ -206,6 +218,8 @@ class KubeletService:
                 agent.volumes.volumes_changed,
             ).run,
             once_registered(agent.plugin_manager.run),
+            self._enforce_allocatable,
+            once_registered(OomWatcher(settings.root, agent.machine.boot_id, clock, agent.event).run),
             self._eviction_manager.run,
             self._eviction_manager.enforce_storage_limits,
             self._disk_cleaner.run_image_gc,

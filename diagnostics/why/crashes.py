@@ -8,6 +8,7 @@ from itertools import takewhile
 from msgspec.structs import replace
 
 from apimachinery.quantity import Quantity
+from contracts import system_oom
 from diagnostics.why import (
     connections,
     environment,
@@ -23,6 +24,8 @@ from diagnostics.why.log_errors import quote
 from diagnostics.why.model import Finding, likely, symptom
 from diagnostics.why.objects import field, reference, time_at
 
+#: A host that is out of memory is slow to report both the kill and the exit.
+_SYSTEM_OOM_SECONDS = 60
 _LINE_RULES = (
     rbac.api_error,
     environment.variable_error,
@@ -171,6 +174,12 @@ def _finished(container: Container) -> Finding:
 
 
 def out_of_memory(container: Container) -> Finding:
+    node = field(container.pod, "spec.nodeName", "")
+    finished = time_at(container.last_exit, "finishedAt")
+    host_kills = container.evidence.node_event_times(node, system_oom.EVENT_REASON)
+    if any(abs(time - finished) <= _SYSTEM_OOM_SECONDS for time in host_kills):
+        cause = f"{container} was OOMKilled when node {node} as a whole ran out of memory"
+        return likely(cause, "a higher limit would not help; run `skiff status` on that node")
     limit = field(container.spec, "resources.limits.memory") or field(container.pod, "spec.resources.limits.memory")
     cause = f"{container} needs more memory than {f'its limit of {limit}' if limit else 'the node has'} (OOMKilled)"
     settings = " ".join([*container.argv, *container.environment.values()])

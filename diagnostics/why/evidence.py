@@ -219,6 +219,11 @@ class Evidence:
         events = sorted(self._ask(query, f"the events of {reference(obj)}") or (), key=_last_seen)[::-1]
         return [_with_bounded_text(event) for event in events if _last_seen(event) >= since]
 
+    def node_event_times(self, node: str, reason: str) -> list[float]:
+        """Returns when a node last had each event of one reason. The query is optional."""
+        events = self._ask(ListQuery("Event", "default", f"involvedObject.kind=Node,reason={reason}"), "") or ()
+        return [_last_seen(event) for event in events if field(event, "involvedObject.name") == node]
+
     def warnings(self, obj: Obj, since: float = 0) -> list[Obj]:
         """Returns the warning events, except those that repeat an earlier diagnosis."""
         events = self.events(obj, since)

@@ -83,21 +83,23 @@ class CgroupManager:
             return [("", self.mount / relative)]
         return [(name, self.mount / name / relative) for name in V1_CONTROLLERS if (self.mount / name).is_dir()]
 
-    def ensure(self, path: str, limits: PodCgroup) -> None:
+    def ensure(self, path: str, limits: PodCgroup, *, reclaim: bool = False) -> bool:
         """Creates the cgroup in each hierarchy and applies the limits. A limit that the kernel rejects is only logged.
 
-        Nothing changes if memory usage exceeds the new limit, since the pod would be OOM-killed.
+        Returns False and changes nothing if memory usage exceeds the new limit, since the pod would be OOM-killed.
+        With `reclaim`, the inactive page cache does not count as usage.
         """
-        used = self.memory_bytes(path)
+        used = (self.working_set(path) or 0) if reclaim else self.memory_bytes(path)
         if limits.memory is not None and used > limits.memory:
             log.warning("not resizing cgroup %s: memory usage %d exceeds the new limit %d", path, used, limits.memory)
-            return
+            return False
         for controller, directory in self._directories(path):
             self._create_directory(controller, directory)
             for file_controller, name, value in cgroup_writes(self.version, limits):
                 if file_controller == controller:
                     self._write(directory / name, value)
         self._update_qos_shares(path, limits.shares)
+        return True
 
     def _update_qos_shares(self, path: str, shares: int = 0) -> None:
         """Updates the CPU shares of the QoS cgroup above the pod cgroup `path`; `shares` is 0 for a removed pod.

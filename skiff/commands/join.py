@@ -25,6 +25,7 @@ from skiff.commands.node_options import (
     NODE_TAINT,
     POOL_FILE,
     POOL_SIZE,
+    RESERVED_MEMORY,
     TOKEN_FILE,
     parse_seconds,
     read_token,
@@ -32,7 +33,7 @@ from skiff.commands.node_options import (
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, WRITE_CONTEXT
 from skiff.errors import CommandError
 from skiff.node import workflow
-from skiff.node.config import component_processes, profiles, settings
+from skiff.node.config import component_processes, profiles, reserved_memory, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import checks, diagnosis
 from skiff.node.host import node_ip, preflight
@@ -67,6 +68,7 @@ from skiff.sized_volumes import pool_file
 @click.option("--node-ip", help=NODE_IP_HELP)
 @NODE_LABEL
 @NODE_TAINT
+@RESERVED_MEMORY
 @MANIFESTS_DIR
 @NODE_EXTERNAL_IP
 @BEHIND_NAT
@@ -151,6 +153,7 @@ def _parse_options(flags: Mapping[str, Any], layout: Layout, file_keys: Collecti
     fields = up.with_stored_values(overrides, settings.load(layout.settings))
     provisional = ClusterSettings(node_name="", role="control-plane" if control_plane else "worker", **fields)
     profiles.check(provisional)
+    reserved_memory.check(provisional)
     if not layout.settings.exists():
         pool_file.check(provisional, layout)
     if provisional.extra_config:
@@ -179,6 +182,7 @@ def _apply_overrides(node: ClusterSettings, options: JoinOptions, config: Applie
         overrides.pop("explicit_node_ips", None)
     node = settings.merge(node, msgspec.structs.replace(node, **overrides), frozenset(overrides))
     pod_network.check_flags(node, overrides)
+    reserved_memory.check(node)
     return node
 
 

@@ -10,7 +10,8 @@ from apimachinery.quantity import Quantity
 from component_base.durations import parse_duration
 from contracts.node_labels import is_forbidden_for_kubelet
 from skiff.errors import CommandError
-from skiff.node.config.settings import parse_taint
+from skiff.node.config import reserved_memory
+from skiff.node.config.taints import parse_taint
 from skiff.node.host import file_permissions
 from skiff.pki.bootstrap_tokens import parse_ttl
 
@@ -66,6 +67,19 @@ def _pool_size(_context: click.Context, _option: click.Parameter, value: str | N
     return value
 
 
+def _reserved_memory(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    if value is None or value == reserved_memory.AUTO:
+        return value
+    try:
+        size = Quantity.parse(value).value()
+    except ValueError:
+        raise click.BadParameter(f"{value!r} must look like 800Mi, or be `auto`") from None
+    maximum = reserved_memory.maximum_bytes(reserved_memory.host_bytes())
+    if size and not reserved_memory.MIB <= size <= maximum:
+        raise click.BadParameter(f"{value!r} must be 0, or from 1Mi to {maximum >> 20}Mi on this host")
+    return value
+
+
 def _duration(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
     try:
         seconds = parse_duration(value or "0s")
@@ -115,6 +129,13 @@ NODE_TAINT = click.option(
     callback=_taints,
     help="Taint of this node; may be repeated. Replaces the taints given earlier; '' removes them. "
     "A worker can only set them when it joins.",
+)
+RESERVED_MEMORY = click.option(
+    "--reserved-memory",
+    metavar="SIZE",
+    callback=_reserved_memory,
+    help="Memory that pods must leave for skiff and the system, such as 1Gi or 0. Pods that no longer fit are evicted. "
+    "Default for a new node: `auto`, by its role and size.",
 )
 MANIFESTS_DIR = click.option(
     "--manifests-dir",

@@ -35,6 +35,7 @@ from skiff.commands.node_options import (
     NODE_TAINT,
     POOL_FILE,
     POOL_SIZE,
+    RESERVED_MEMORY,
     TOKEN_FILE,
     parse_seconds,
     read_token,
@@ -43,7 +44,7 @@ from skiff.errors import CommandError
 from skiff.manifests.documents import unreadable_files
 from skiff.manifests.files import directory_of
 from skiff.node import workflow
-from skiff.node.config import component_processes, node_state, settings, user_kubeconfig
+from skiff.node.config import component_processes, node_state, reserved_memory, settings, user_kubeconfig
 from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.node.config.user_kubeconfig import CONTEXT
 from skiff.node.connectivity import diagnosis
@@ -109,6 +110,7 @@ PODS = click.option(
 @click.option("--node-ip", help=NODE_IP_HELP)
 @NODE_LABEL
 @NODE_TAINT
+@RESERVED_MEMORY
 @click.option(
     "--token",
     default="",
@@ -437,6 +439,8 @@ def resolve_settings(
     node_ip.check_reachable_from_pods(addresses, merged.pods, existing)
     merged = node_ip.select(merged, addresses)
     pod_network.check_flags(merged, overrides)
+    if "reserved_memory" in overrides or "extra_config" in overrides:
+        reserved_memory.check(merged)
     if "extra_config" in overrides or "profile" in overrides or launch.stale_components(layout):
         # Flags of a disabled component are kept for when it is enabled again.
         complete = msgspec.structs.replace(merged, disabled_addons=(), import_pending=False)

@@ -50,6 +50,7 @@ def defaults_for(node: ClusterSettings, keys: Collection[str]) -> dict[str, Any]
     defaults = ClusterSettings(
         node_name="",
         profile="default",  # None would leave the earlier profile published for joining nodes
+        reserved_memory="auto",
         classic_tokens=node.pods and not stays_hardened,
         registry_mirrors=dict.fromkeys(node.registry_mirrors, ""),  # see `settings.merge`
         ports=replace(node.ports, apiserver=ComponentPorts().apiserver),

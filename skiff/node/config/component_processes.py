@@ -15,7 +15,7 @@ from component_base.processes import read_text_or_empty
 from component_base.subprocesses import python_command, supervised_python_command
 from contracts import addons
 from kubeclient.kubeconfig import APISERVERS_FILE
-from skiff.node.config import profiles, standard_paths
+from skiff.node.config import profiles, reserved_memory, standard_paths
 from skiff.node.config.settings import (
     ENCRYPTION,
     EXTERNAL_ETCD_FILES,
@@ -327,6 +327,7 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         f"--network-policy-socket={layout.policy_socket}",
         f"--pod-log-dir={layout.logs / 'pods'}",
         "--fail-swap-on=false",
+        *reserved_memory.kubelet_flags(settings),
     ]
     if settings.role == "worker":
         flags += [f"--bootstrap-kubeconfig={bootstrap}", "--rotate-server-certificates=true"]

@@ -305,6 +305,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     pods: bool = True  # whether this host runs a kubelet and a container runtime
     node_labels: Mapping[str, str] = {}  # labels of the node
     node_taints: tuple[str, ...] = ()  # taints of the node, as KEY=VALUE:EFFECT
+    reserved_memory: str = ""  # a quantity or `auto`; empty on nodes that predate it, which reserve none
     manifests_dir: str = ""  # manifests that are kept applied; empty: `Layout.default_manifests`
     config_file: str = ""  # the configuration file that was last applied
     config_digest: str = ""  # its SHA-256
@@ -431,13 +432,6 @@ def parse_cidrs(cidrs: str) -> list[Network]:
     return [ipaddress.ip_network(cidr.strip()) for cidr in cidrs.split(",")]
 
 
-def parse_taint(text: str) -> dict[str, str]:
-    """Splits `KEY=VALUE:EFFECT` or `KEY:EFFECT` into the fields of a Taint, without validating them."""
-    pair, _, effect = text.rpartition(":")
-    key, _, value = pair.partition("=")
-    return {"key": key, "value": value, "effect": effect}
-
-
 #: Immutable in an existing cluster, since certificates and objects contain them. `merge` allows adding a second CIDR.
 IMMUTABLE_FIELDS = (
     "node_name",
@@ -548,7 +542,8 @@ def merge(
 ) -> ClusterSettings:
     """Returns the stored settings with `changed_fields` taken from `requested`. Raises CommandError."""
     if existing is None:
-        requested = msgspec.structs.replace(requested, standard_paths_by_default=True)
+        reserved = requested.reserved_memory or "auto"
+        requested = msgspec.structs.replace(requested, standard_paths_by_default=True, reserved_memory=reserved)
         return validate(request_addons(requested, dict.fromkeys(requested.disabled_addons, False)))
     if "disabled_addons" in changed_fields:
         different = set(existing.disabled_addons) ^ set(requested.disabled_addons)

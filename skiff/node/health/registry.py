@@ -26,6 +26,7 @@ from skiff.node.health import (
     isolation,
     listed_problems,
     local,
+    memory,
     orphaned_volumes,
     pool,
     safeguards,
@@ -70,6 +71,7 @@ def _check_list(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
 CHECKS = [
     Check("certificates and addresses", local.inspect_cluster, offline=True),
     Check("disks", disks.check_disks, offline=True),
+    Check(memory.SUBJECT, memory.check),
     Check(pool.SUBJECT, pool.check),
     Check("supervisor", components.check_supervisor),
     Check(unit_membership.SUBJECT, unit_membership.check),

@@ -232,6 +232,7 @@ def worker_settings(data: dict[str, str], server: str, node_name: str) -> Cluste
                 history=float(data.get("history", 0)),
                 disabled_addons=addons.disabled_addons(data),
                 standard_paths_by_default=data.get("standardPaths") == "true",
+                reserved_memory="auto",
                 pod_mtu=int(data.get("podMTU", 0)),
                 metrics="pods" if data.get("metrics") == "pods" else "host",
                 classic_tokens=data.get("classicTokens", "true") == "true" and not is_hardened,

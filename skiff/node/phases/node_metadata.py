@@ -11,7 +11,8 @@ from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.node.config import node_state
 from skiff.node.config.node_state import NodeState
-from skiff.node.config.settings import ClusterSettings, Layout, parse_taint
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.config.taints import parse_taint
 from skiff.node.workflow import Reporter
 
 TIMEOUT_SECONDS = 20.0

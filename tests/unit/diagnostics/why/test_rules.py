@@ -388,3 +388,11 @@ def test_denied_api_requests(account: str, group: str, scope: str, expected: str
     user = f"system:serviceaccount:shop:{account}"
     log = f'W0102 forbidden: User "{user}" cannot list resource "deployments" in API group "apps"{scope}'
     assert expected in why(pod({"state": {"running": {}}}, is_ready=True), role, binding, log=log).summary
+
+
+@pytest.mark.parametrize(
+    ("node", "at", "blamed"), [("n1", "59", "node n1"), ("n2", "59", "64Mi"), ("n1", "30", "64Mi")]
+)
+def test_a_host_wide_oom_kill_is_not_blamed_on_the_limit(node: str, at: str, blamed: str) -> None:
+    about = {"involvedObject": {"kind": "Node", "name": node}, "lastTimestamp": f"2026-01-02T02:{at}:02Z"}
+    assert blamed in cause(pod(crashing(137, "OOMKilled")), event("SystemOOM", "System OOM encountered") | about)

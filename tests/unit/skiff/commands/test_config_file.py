@@ -146,6 +146,7 @@ def test_removed_keys_are_reset_unless_they_are_immutable(node: Node) -> None:
         node_name="one",
         pod_cidr="10.200.0.0/16",
         pod_mtu=1300,
+        reserved_memory="auto",
         profile="default",
         classic_tokens=False,  # as after --profile=default
         registry_mirrors={"quay.io": "https://quay.example"},

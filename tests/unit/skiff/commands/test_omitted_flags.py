@@ -31,6 +31,7 @@ EXAMPLES = {
     "network-backend": "--network-backend=host-gw",
     "node-external-ip": "--node-external-ip=198.51.100.1",
     "behind-nat": "--behind-nat",
+    "reserved-memory": "--reserved-memory=100Mi",
     "pod-mtu": "--pod-mtu=1300",
     "pod-access-from": "--pod-access-from=192.0.2.0/24",
     "cluster-domain": "--cluster-domain=home.example",

@@ -1,5 +1,6 @@
 """The cluster at one moment: its workloads, their disruption budgets, and which pods can leave their node. Pure."""
 
+import hashlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -82,15 +83,22 @@ class Snapshot:
         return {uid_of(controller): controller for controller in self.controllers}
 
     def workload_id(self, pod: Obj) -> str:
-        """Returns the UID of a pod's workload, which stays the same through a Deployment's rollouts."""
+        """Returns the ID of a pod's workload, which stays the same through a Deployment's rollouts."""
         if (owner := controller_of(pod)) is None or is_mirror_pod(pod):
             return uid_of(pod)
-        parent = controller_of(self._controllers[owner["uid"]]) if owner["uid"] in self._controllers else None
-        return parent["uid"] if parent and parent["uid"] in self._controllers else owner["uid"]
+        if controller := self._owner(pod):
+            return uid_of(self._owner(controller) or controller)
+        # A tenant chooses this text, of any length.
+        return hashlib.sha256(f"{pod['metadata']['namespace']}/{owner['uid']}".encode()).hexdigest()[:32]
+
+    def _owner(self, obj: Obj) -> Obj | None:
+        """Returns an object's controller, if that is known and in its namespace."""
+        owner = self._controllers.get((controller_of(obj) or {}).get("uid", ""))
+        return owner if owner and owner["metadata"]["namespace"] == obj["metadata"]["namespace"] else None
 
     @cached_property
     def workloads(self) -> dict[str, Workload]:
-        """The workloads by UID. Pods that run to completion belong to none."""
+        """The workloads by ID. Pods that run to completion belong to none."""
         found = {}
         for uid, controller in self._controllers.items():
             scheduled = controller.get("status", {}).get("desiredNumberScheduled", 0)

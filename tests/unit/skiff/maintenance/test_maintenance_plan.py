@@ -123,7 +123,9 @@ def test_the_last_replica_is_not_evicted_if_a_replacement_fits_nowhere() -> None
 def test_the_replacement_from_an_operator_is_awaited_before_it_exists(second_node: str) -> None:
     pods = [pod("x-1", "a", kind="Database"), pod("x-2", second_node, kind="Database")]
     draining = decision(
-        Step.CORDON, Snapshot(NODES | {"a": node("a", unschedulable=True)}, pods), ready_before={"x": 2}
+        Step.CORDON,
+        Snapshot(NODES | {"a": node("a", unschedulable=True)}, pods),
+        ready_before={EMPTY.workload_id(pods[0]): 2},
     )
     assert isinstance(draining, MaintenanceCheckpoint)
     result = decide(draining, Snapshot(NODES, pods[1:]), JobReport(JobState.PREPARED, is_ready=True), 60)
@@ -138,3 +140,10 @@ def test_the_budget_of_a_crashing_pod_is_checked_too(spec: Obj, policy: str | No
     strict["spec"]["unhealthyPodEvictionPolicy"] = policy
     snapshot = Snapshot(NODES, [set_ready(pod("x-1", "a", **spec), False)], budgets=[strict])
     assert ("can never be met" in str(plan(REBOOT, snapshot=snapshot).obstacles)) == is_rejected
+
+
+def test_another_tenants_pod_does_not_count_for_a_workload() -> None:
+    impostor = pod("x-2", "b")
+    impostor["metadata"]["namespace"] = "other"
+    snapshot = Snapshot(NODES, [pod("x-1", "a"), impostor], [controller("x", 2)])
+    assert decision(Step.VERIFY, snapshot, ready_before={"x": 2}) == Wait("StatefulSet shop/x to be Ready again")

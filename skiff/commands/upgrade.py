@@ -27,11 +27,14 @@ from skiff.node.supervisor import launch, unit_membership
     "packages", nargs=-1, metavar="[PACKAGE]...", type=click.Path(exists=True, dir_okay=False, path_type=Path)
 )
 @click.option("--all", "all_nodes", is_flag=True, help="Upgrade every node, one at a time, control plane first.")
+@click.option(
+    "--rollback", is_flag=True, hidden=True, help="Let a worker return to this version after a failed upgrade."
+)
 @TIMEOUT
 @DRY_RUN
 @YES
 def upgrade(
-    state_dir: Path, packages: tuple[Path, ...], all_nodes: bool, timeout: int, dry_run: bool, yes: bool
+    state_dir: Path, packages: tuple[Path, ...], all_nodes: bool, timeout: int, dry_run: bool, yes: bool, rollback: bool
 ) -> None:
     """Upgrade this node's running components to this version of skiff, one at a time.
 
@@ -46,10 +49,10 @@ def upgrade(
     elif packages or dry_run or timeout != DEFAULT_TIMEOUT_SECONDS:
         raise click.UsageError("PACKAGE, --dry-run and --timeout need --all")
     else:
-        _upgrade_this_node(state_dir)
+        _upgrade_this_node(state_dir, rollback)
 
 
-def _upgrade_this_node(state_dir: Path) -> None:
+def _upgrade_this_node(state_dir: Path, is_rollback: bool) -> None:
     preflight.require_root("upgrading needs root")
     clock = SystemClock()
     layout = Layout.of(state_dir)
@@ -64,7 +67,7 @@ def _upgrade_this_node(state_dir: Path) -> None:
             storage_checks.check(layout)
             startup.record_node(layout)
             storage_checks.accept_current_storage(layout)
-            asyncio.run(upgrade_node(node, layout, clock, progress))
+            asyncio.run(upgrade_node(node, layout, clock, progress, is_rollback))
     except UpgradeRolledBackError as error:
         # The earlier version restores its objects and files, which this version may have changed.
         up_args = ["-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}"]
@@ -79,12 +82,14 @@ def _upgrade_this_node(state_dir: Path) -> None:
     progress.report("upgrade complete")
 
 
-async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, progress: ProgressPrinter) -> None:
+async def upgrade_node(
+    node: ClusterSettings, layout: Layout, clock: Clock, progress: ProgressPrinter, is_rollback: bool = False
+) -> None:
     """Upgrades the components, the systemd unit and the recorded version.
 
     Raises CommandError, UpgradeRolledBackError.
     """
-    if node.role == "worker":
+    if node.role == "worker" and not is_rollback:
         await node_versions.check_control_plane(node, layout)
     planned = component_processes.processes(node, layout)
     rollout = NodeUpgrade(planned, layout, clock, progress.report)

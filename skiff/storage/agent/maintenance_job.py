@@ -153,10 +153,12 @@ def _upgrade(layout: Layout, store: JobStore, record: JobRecord) -> None:
                 installed_versions.revert_to(on_path)
 
 
-def _run_upgrade(layout: Layout, skiff: tuple[str, ...]) -> bool:
+def _run_upgrade(layout: Layout, skiff: tuple[str, ...], *flags: str) -> bool:
     """Runs a version's `skiff upgrade`. Returns whether the node then runs that version."""
     try:
-        subprocesses.run([*skiff, "upgrade", f"--state-dir={layout.state}"], check=True, timeout=UPGRADE_SECONDS)
+        subprocesses.run(
+            [*skiff, "upgrade", *flags, f"--state-dir={layout.state}"], check=True, timeout=UPGRADE_SECONDS
+        )
     except (OSError, subprocess.SubprocessError) as error:
         sys.stderr.write(f"{error}\n")
         return False
@@ -169,7 +171,7 @@ def _roll_back(layout: Layout, previous: set[str], failed: tuple[str, ...]) -> s
     if not earlier:
         return "it has no earlier installation to roll back to"
     is_back = running_interpreters(layout) == {earlier[0]} and is_node_ready(layout)
-    if is_back or _run_upgrade(layout, (earlier[0], "-m", "skiff")):
+    if is_back or _run_upgrade(layout, (earlier[0], "-m", "skiff"), "--rollback"):
         return "it was rolled back"
     return "so did the rollback"
 

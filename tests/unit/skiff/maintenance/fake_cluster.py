@@ -143,10 +143,10 @@ class FakeCluster(Cluster):
                 assert body["metadata"]["name"] == "db-1", "a web server was not evicted"
                 self.back_at["db-1"] = self.time + BOOT_SECONDS + POD_START_SECONDS
 
-    def _upgrade(self, layout: Layout, skiff: tuple[str, ...]) -> bool:
+    def _upgrade(self, layout: Layout, skiff: tuple[str, ...], *flags: str) -> bool:
         """A broken version does not even roll back."""
         self.pythons[self._host] = skiff[0]
-        return self._host not in self.broken or skiff[0] == "/old/python"
+        return self._host not in self.broken or (skiff[0], *flags) == ("/old/python", "--rollback")
 
     def _evict(self, name: str) -> None:
         assert name.startswith("web")

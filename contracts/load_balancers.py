@@ -10,6 +10,10 @@ CLASS = "skiff.dev/load-balancer"
 ANNOUNCING_NODE_ANNOTATION = "load-balancer.skiff.dev/node"
 #: On a restored Service: the pool addresses that it gets if they are free, separated by commas.
 PREFERRED_IPS_ANNOTATION = "load-balancer.skiff.dev/preferred-ips"
+#: How long connections through the previous node keep working after a pool IP has moved.
+DRAIN_SECONDS = 20.0
+#: Upstream's label for nodes that load balancers leave out.
+EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 #: The condition of a Service that says whether it has an address.
 READY_CONDITION = "LoadBalancerReady"
 MAX_ADDRESSES = 65536

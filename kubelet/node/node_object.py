@@ -42,8 +42,6 @@ class NodeStatusInputs:
     runtime: str
     #: Why the node is not ready.
     not_ready_reasons: Sequence[str] = ()
-    #: The health checks of other components that a returning node still waits for.
-    pending_urls: Sequence[str] = ()
     #: The pressure conditions that are true.
     pressures: Sequence[str] = ()
     images: Sequence[Obj] = ()
@@ -61,6 +59,8 @@ class NodeStatusInputs:
     external_ip: str | None = None
     #: The build metadata of kubeletVersion, by which `skiff status` finds version skew.
     source_hash: str = ""
+    #: The health checks of other components that a returning node still waits for.
+    pending_urls: Sequence[str] = ()
 
 
 def new_node(inputs: NodeStatusInputs, now: float) -> Obj:

@@ -3,7 +3,6 @@
 import contextlib
 import os
 from pathlib import Path
-from typing import NamedTuple
 
 from component_base.processes import start_ticks, unix_listener_pid
 
@@ -18,25 +17,6 @@ ADMIN_SOCKET = "admin.sock"
 PORTS_IN_USE_FILE = "ports-in-use"
 #: The nftables table, in each IP family, that exists while this node takes over a pool address.
 TAKEOVER_TABLE = "skiff-takeover"
-
-
-class TcpFlow(NamedTuple):
-    """A TCP connection to or through this host. Conntrack keeps closed ones for up to two minutes."""
-
-    #: IP and port.
-    client: tuple[str, int]
-    #: The IP that the client has connected to, and the one that responds.
-    destination: str
-    server: str
-    is_dnat: bool
-    is_open: bool
-
-
-def tcp_flows() -> list[TcpFlow]:
-    """Returns conntrack's TCP connections of both IP families. Raises OSError."""
-    from kube_proxy.services import conntrack  # lazy: most commands need only the names above
-
-    return conntrack.tcp_flows()
 
 
 def http_proxy_pid(directory: Path) -> int:

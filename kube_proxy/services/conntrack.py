@@ -11,6 +11,7 @@ import struct
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address
 from pathlib import Path
+from typing import NamedTuple
 
 from component_base.clock import Clock
 from component_base.netlink_messages import (
@@ -23,7 +24,6 @@ from component_base.netlink_messages import (
     nested_attribute,
     parse_attributes,
 )
-from kube_proxy.entry import TcpFlow
 from kube_proxy.rules.service_map import ServicePort
 
 log = logging.getLogger(__name__)
@@ -116,6 +116,18 @@ def clear_stale_entries(frontends: Frontends, v6: bool = False) -> int:
         log.warning("failed to clear stale UDP conntrack entries: %s", error)
         return 0
     return len(stale)
+
+
+class TcpFlow(NamedTuple):
+    """A TCP connection to or through this host. Conntrack keeps closed ones for up to two minutes."""
+
+    #: IP and port.
+    client: tuple[str, int]
+    #: The IP that the client has connected to, and the one that responds.
+    destination: str
+    server: str
+    is_dnat: bool
+    is_open: bool
 
 
 def tcp_flows() -> list[TcpFlow]:

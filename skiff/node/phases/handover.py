@@ -18,7 +18,7 @@ from component_base.clock import Clock
 from component_base.tasks import for_each_concurrently, wait_for_first
 from contracts import planned_stop
 from contracts.load_balancers import DRAIN_SECONDS
-from kube_proxy.entry import TcpFlow, tcp_flows
+from kube_proxy.services.conntrack import TcpFlow, tcp_flows
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.rest import MERGE_PATCH, RestClient

@@ -10,10 +10,10 @@ import pytest
 
 from component_base.tasks import spawn
 from contracts.load_balancers import DRAIN_SECONDS
-from kube_proxy.entry import TcpFlow, tcp_flows
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.services.address_takeover import AddressTakeover, forwarding_script, silent_neighbours
+from kube_proxy.services.conntrack import TcpFlow, tcp_flows
 from kube_proxy.services.load_balancer_ips import LoadBalancerIPs
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts

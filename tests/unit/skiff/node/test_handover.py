@@ -11,7 +11,7 @@ from apimachinery.conditions import find_condition, is_condition_true
 from component_base.clock import SystemClock
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, DRAIN_SECONDS, EXCLUDE_NODE_LABEL, READY_CONDITION
 from contracts.planned_stop import STOPPED, STOPPING
-from kube_proxy.entry import TcpFlow
+from kube_proxy.services.conntrack import TcpFlow
 from skiff.node.phases import handover, node_traffic
 from skiff.node.phases.handover import API_SECONDS, LEASES, NODES, QUIET_SECONDS, WITHDRAW_SECONDS
 from tests.unit.kubeclient.memory_api import MemoryApi

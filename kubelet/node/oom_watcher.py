@@ -47,10 +47,12 @@ class OomWatcher:
             log.info("host-wide OOM kills will not be reported: %s", error)
             return
         try:
+            await self.handle(await asyncio.to_thread(_read_available, descriptor))
             while True:
-                await self.handle(await asyncio.to_thread(_read_available, descriptor))
                 await self._clock.sleep(PAUSE_SECONDS)
                 await _wait_until_readable(descriptor)
+                if messages := await asyncio.to_thread(_read_available, descriptor):  # others must not wake the disk
+                    await self.handle(messages)
         except EOFError:
             log.info("host-wide OOM kills will not be reported: %s is not the kernel's log", KERNEL_LOG)
         finally:

@@ -177,7 +177,7 @@ def ignored_annotations(pods: Sequence[Obj], claims: Sequence[Obj]) -> list[Rema
             is_translated = not bearers or any(ours in _annotations(bearer) for bearer in bearers)
             if key in values and value in ("", values[key]) and not is_translated:
                 hint = f"its equivalent is the annotation {ours} on the {place}"
-                remark = Remark(namespace, f"skiff ignores {key} of {kind} {_key(body)}", hint)
+                remark = Remark(namespace, f"backups ignore {key} of {kind} {_key(body)}", hint)
                 remarks[_key(body) if kind == "PVC" else namespace, key] = remark
     for key, claim in by_key.items():
         try:

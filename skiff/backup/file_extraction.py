@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-from component_base.durability import sync_filesystem
+from component_base.durability import rename, sync_filesystem
 from component_base.safe_paths import pinned_directory, private_directory, remove_tree
 from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.saved_files import CHUNK_BYTES, SavedFile, SavedFiles
@@ -74,7 +74,7 @@ def to_path(files: SavedFiles, path: str, entry: SavedFile, target: Path, overwr
         writer.finish()
         sync_filesystem(staging)
         check_target(target, overwrite)  # again, since that may have taken hours
-        os.rename(staging / _NEW, parent / target.name)
+        rename(staging / _NEW, parent / target.name)
     return omitted
 
 

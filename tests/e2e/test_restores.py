@@ -173,7 +173,7 @@ def test_a_compose_project_with_bind_mounts_returns_on_a_new_host(lab: Lab) -> N
 
     def run(host: Host, service: str, script: str) -> bytes:
         words = "exec", "-nphotos", f"deployment/{service}", "--", "sh", "-ec", script
-        return eventually(lambda: kubectl(host, *words), script, seconds=300, pause=2)
+        return eventually(lambda: kubectl(host, *words), script, seconds=300, pause=2, retry_on=(AssertionError,))
 
     def checksums(host: Host) -> list[bytes]:
         return [

@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from apimachinery import timestamps
+from apimachinery.errors import tolerate
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import UNCHECKED, Manifest
 from contracts.volumes import VOLUMES
@@ -28,7 +29,7 @@ from skiff.errors import CommandError
 from skiff.rollback import data_plan, object_plan, objects, pod_quota
 from skiff.rollback.object_plan import JOBS, Action, Step
 from skiff.rollback.pod_quota import PodQuota, Progress
-from skiff.storage import claim_restore, cluster_backup, host_directories
+from skiff.storage import claim_restore, cluster_backup, host_directories, repository_lease
 from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.cluster import Cluster, Volume, is_ready
 from skiff.storage.node_parts import serve_part
@@ -36,6 +37,7 @@ from skiff.storage.operation import FAILURES, describe_failure
 
 #: A CronJob or an operator can add objects while others are reverted.
 MAX_PASSES = 4
+MAX_BACKUP_WAIT_SECONDS = 3600
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -213,6 +215,7 @@ class Rollback:
 
     async def _stop_and_save(self) -> None:
         if self._is_new:
+            await self._wait_for_other_backups()
             await self._quota.create(self._progress)
         try:
             await self._quota.write(self._progress)
@@ -232,6 +235,20 @@ class Rollback:
                 await self._quota.remove()
                 await self._quota.start_pods()
             raise CommandError(f"nothing was changed, and the pods start again: {describe_failure(error)}") from error
+
+    async def _wait_for_other_backups(self) -> None:
+        """Waits while the pods still run. The repository takes one backup at a time, which can last for hours."""
+        cluster = self._cluster
+        with tolerate(404):
+            for attempt in range(MAX_BACKUP_WAIT_SECONDS):
+                others = await repository_lease.other_runs(cluster, self._manifest.repository)
+                if not (running := [run for run in others if not (run.spec.verify or run.status.lateNodes)]):
+                    return
+                command = shell_command("kubectl delete clusterbackup", running[0].metadata.name)
+                if not attempt:
+                    cluster.report(f"waiting for a running backup; `{command}` cancels it")
+                await cluster.clock.sleep(1)
+            raise CommandError(f"nothing was changed, since a backup is still running; `{command}` cancels it")
 
     async def _record(self, **changes: object) -> None:
         await self._quota.write(replace(self._progress, **changes))

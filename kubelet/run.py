@@ -185,10 +185,6 @@ class KubeletService:
                 log.warning("cannot recover image pull records after the kubelet restart: %s", error)
             await agent.watch_pods()
 
-        async def on_certificate_renewed(config: KubeConfig) -> None:
-            await self._client.set_config(config)
-            log.info("the client certificate was renewed")
-
         tasks: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._events.run,
             self._node_status.run,
@@ -231,8 +227,12 @@ class KubeletService:
         if settings.shutdown_periods:
             tasks.append(ShutdownManager(agent).run)
         if settings.bootstrap_kubeconfig is not None and settings.rotate_certificates:
-            tasks.append(lambda: rotate_client_certificate(settings, self._client, clock, rng, on_certificate_renewed))
+            tasks.append(lambda: rotate_client_certificate(settings, self._client, clock, rng, self._use_certificate))
         return tasks
+
+    async def _use_certificate(self, config: KubeConfig) -> None:
+        await self._client.set_config(config)
+        log.info("the client certificate was renewed")
 
     async def _rotate_serving_certificate(self) -> None:
         # The approver compares the requested names with the Node's addresses.

@@ -22,7 +22,7 @@ def test_generated_lists_are_current() -> None:
 def test_a_suite_names_what_exists(suite: Suite) -> None:
     subprocess.run(["bash", "-n", "-c", suite.command], check=True)
     assert [path for path in suite.paths if not (ROOT / path).exists()] == []
-    for file, test in re.findall(r"(test_\w+\.py)::(\w+)", suite.command):
+    for file, test in re.findall(r"(?:tests/e2e/)?([\w/]*test_\w+\.py)::(\w+)", suite.command):
         assert f"def {test}(" in text_of(ROOT / "tests/e2e" / file)
 
 

@@ -40,6 +40,12 @@ def package(site: Site) -> Path:
     return derive_package(site.first.directory.parent, 2, edits=edits)
 
 
+@pytest.fixture(scope="module")
+def broken(site: Site) -> Path:
+    edits = {"kubelet/__main__.py": lambda _: "raise SystemExit(1)\n"}
+    return derive_package(site.first.directory.parent, 3, edits=edits)
+
+
 def versions(node: Host) -> set[str]:
     """Returns those of the node's components, of its unit, and of the commands on PATH."""
     text = node.sh("cat /run/skiff/status.json /etc/systemd/system/skiff.service; realpath /usr/bin/skiff")
@@ -74,20 +80,8 @@ def test_all_nodes_reboot(site: Site) -> None:
     assert not site.cordoned()
 
 
-def test_a_damaged_file_or_a_full_disk_changes_no_node(site: Site, package: Path) -> None:
+def test_a_broken_package_stops_at_the_first_node_which_rolls_back(site: Site, broken: Path) -> None:
     a, b = site.nodes
-    truncated = package.with_name("truncated.deb")
-    truncated.write_bytes(package.read_bytes()[: 10 << 20])
-    assert "is damaged" in skiff(a, "upgrade", "--all", "--yes", str(truncated), code=1)
-    b.sh("mount -t tmpfs -o size=50m full /usr/lib/skiff")  # filling the root filesystem would evict the pods
-    assert "node b has 52 MB free" in skiff(a, "upgrade", "--all", "--yes", str(package), code=1)
-    b.sh("umount /usr/lib/skiff")
-    assert versions(a) == versions(b) == {VERSION.format(1)}
-
-
-def test_a_broken_package_stops_at_the_first_node_which_rolls_back(site: Site) -> None:
-    a, b = site.nodes
-    broken = derive_package(a.directory.parent, 3, edits={"kubelet/__main__.py": lambda _: "raise SystemExit(1)\n"})
     with site.losing_no_commit(restarts=0):
         output = skiff(a, "upgrade", "--all", "--yes", str(broken), code=1)
     assert "stopped at node a: its upgrade failed, and it was rolled back" in output
@@ -105,3 +99,14 @@ def test_all_nodes_upgrade(site: Site, package: Path) -> None:
         assert versions(node) == {VERSION.format(2)}
         node.sh("test ! -e /var/lib/skiff/maintenance-job")
     assert skiff(site.first, "upgrade", "--all").count("already") == len(site.nodes)
+
+
+def test_a_damaged_file_or_a_full_disk_changes_no_node(site: Site, broken: Path) -> None:
+    a, b = site.nodes
+    truncated = broken.with_name("truncated.deb")
+    truncated.write_bytes(broken.read_bytes()[: 10 << 20])
+    assert "is damaged" in skiff(a, "upgrade", "--all", "--yes", str(truncated), code=1)
+    b.sh("mount -t tmpfs -o size=50m full /usr/lib/skiff")  # filling the root filesystem would evict the pods
+    assert "node b has 52 MB free" in skiff(a, "upgrade", "--all", "--yes", str(broken), code=1)
+    b.sh("umount /usr/lib/skiff")
+    assert versions(a) == versions(b) == {VERSION.format(2)}

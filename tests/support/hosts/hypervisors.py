@@ -30,6 +30,7 @@ class UserModeLinux:
             *("env", f"UML_KERNEL={self._kernel}", str(ROOT / "tests/vm/uml-start.sh")),
             *(f"mem={memory_mib}M", "seccomp=on", "uml_dir=.", "dummy.numdummies=0", "ifb.numifbs=0"),
             *("ubd0=disk.img", "root=/dev/ubda", "con=null", "con0=null,fd:1", *_KERNEL_ARGUMENTS),
+            "sysctl.kernel.io_uring_disabled=2",  # a process that unmapped its ring has corrupted UML's page tables
             f"vec0:transport=tap,ifname=lan,mac={mac.hex(':')}",
             f"vec1:transport=tap,ifname=ssh,mac={_SSH_MAC}",
         ]

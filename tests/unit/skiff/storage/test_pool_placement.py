@@ -57,6 +57,7 @@ def cluster_with(*volumes: Volume) -> Mock:
         workloads=AsyncMock(return_value=[]),
         items=AsyncMock(return_value=[]),
         nodes=AsyncMock(return_value={name: node(name) for name in "abc"}),
+        find=AsyncMock(return_value=node("a")),
         groups_on=AsyncMock(return_value=[[volume] for volume in volumes]),
         agent=lambda *_: nullcontext(Mock(call=AsyncMock(return_value=FOUND))),
         clock=Mock(now=lambda: 200),

@@ -63,6 +63,7 @@ async def test_only_a_command_ends_a_hold(fake: FakeCluster) -> None:
 
 
 async def test_an_earlier_controller_manager_still_moves_volumes(fake: FakeCluster) -> None:
+    fake.objects["/api/v1/nodes/a"]["spec"]["unschedulable"] = True
     spec = TransferSpec("Migrate", tuple(map(TransferVolume, NAMES)), source="a")
     restore = TransferSpec("Restore", (TransferVolume("pvc-1", snapshot="1"),), source="a")
     for other in (restore, replace(spec, source="")):

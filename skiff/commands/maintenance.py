@@ -47,7 +47,8 @@ def run_maintenance(state_dir: Path, request: MaintenanceSpec, files: Sequence[P
     else:
         running = operation.spec
         title = f"the {running.type.lower()} of {len(running.nodes)} nodes is running already"
-        requested = request.nodes or (cluster.run(layout, report, cluster.Cluster.nodes) if not running.version else ())
+        all_nodes = {} if running.version else cluster.run(layout, report, cluster.Cluster.nodes)
+        requested = request.nodes or tuple(all_nodes)
         is_covered = set(requested) <= set(running.nodes) and all(p.version == running.version for p in packages)
         if dry_run or running.type != request.type or not is_covered:
             fail(f"{title}; {SHOW_COMMAND} shows it, and {DELETE_COMMAND} cancels it")

@@ -80,7 +80,7 @@ def database_node(site: Site) -> Host:
 
 
 def drain(site: Site, node: Host, *flags: str) -> subprocess.Popen[str]:
-    command = kubectls()[-1], f"--kubeconfig={site.first.kubeconfig}", "drain", node.name, "--timeout=600s", *flags
+    command = str(kubectls()[-1]), f"--kubeconfig={site.first.kubeconfig}", "drain", node.name, "--timeout=600s", *flags
     return site.first.popen(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -69,7 +70,7 @@ class Site:
     def counting(self, title: str) -> Iterator[dict[str, RequestStream]]:
         ingress, balancer = self.address("ingress/web"), self.address("service/web")
         for address in (ingress, balancer):
-            self.client.do(lambda to=address: eventually(RequestStream(to).send_on_new_connection, to, pause=1))
+            self.client.do(partial(eventually, RequestStream(address).send_on_new_connection, address, pause=1))
         streams = {
             "Ingress": RequestStream(ingress),
             "LoadBalancer": RequestStream(balancer),

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from contracts.host_ports import CHECK_REQUEST, PREFIX, annotation_key, format_response
-from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, LoadBalancerIPPool
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, EXCLUDE_NODE_LABEL, LoadBalancerIPPool
 from contracts.pod_network import PEER_PREFIX, SETTINGS, PeerRecord
 from controller_manager.addons.load_balancer.assignment import MAX_PORTS
-from controller_manager.addons.load_balancer.controller import EXCLUDE_NODE_LABEL, SYNC_KEY, LoadBalancerController
+from controller_manager.addons.load_balancer.controller import SYNC_KEY, LoadBalancerController
 from kinds.parts.metadata import ANNOTATIONS_LIMIT
 from kube_proxy import views
 from kube_proxy.rules.service_map import build_service_port

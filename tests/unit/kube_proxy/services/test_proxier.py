@@ -193,10 +193,13 @@ async def test_node_holds_only_own_addresses_and_releases_last() -> None:
 
 @pytest.mark.parametrize(("node_ip", "forwards"), [("192.0.2.2", True), ("127.0.0.1", False), ("marker", False)])
 async def test_forwarding_to_the_previous_node_precedes_the_announcement(node_ip: str, forwards: bool) -> None:
+    announcer_stub = SimpleNamespace()
+    world = World(cast(LoadBalancerIPs, announcer_stub))
+
     def reconcile(addresses: frozenset[str]) -> None:
         world.kernel.texts.extend(f"announce {address}" for address in addresses)
 
-    world = World(cast(LoadBalancerIPs, SimpleNamespace(reconcile=reconcile)))
+    announcer_stub.reconcile = reconcile
     world.put(
         NODES, {"metadata": {"name": "n2"}, "status": {"addresses": [{"type": "InternalIP", "address": node_ip}]}}
     )

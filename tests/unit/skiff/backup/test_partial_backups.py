@@ -2,7 +2,7 @@
 
 import os
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -84,7 +84,7 @@ def test_a_rollback_saves_the_retained_volume_of_a_deleted_pvc() -> None:
         "persistentvolumes": volume,
         "persistentvolumeclaims": claim,
     }
-    saved = [SavedObject(resource, cast(Obj, body)) for resource, body in bodies.items()]
+    saved = [SavedObject(resource, body) for resource, body in bodies.items()]
     released = volume | {"status": {"phase": "Released"}}
     plan = plan_rollback(manifest=manifest(1, saved_volume()), saved=saved, live_volumes=[released])
     assert (len(plan.volumes), plan.to_save) == (1, {"pvc-1": ()})

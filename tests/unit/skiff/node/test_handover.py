@@ -47,7 +47,7 @@ class Cluster(SystemClock):
         for path in (POD, "/api/v1/pods/web"):
             self.api.put(path, {"metadata": {"name": "web", "namespace": "x", "uid": "1"}, "status": ready()})
 
-    def monotonic(self) -> float:  # type: ignore[override]
+    def monotonic(self) -> float:
         return self.loop.time() - self._started
 
     def set_node(self, name: str, status: str = "True", **labels: str) -> None:

@@ -45,7 +45,8 @@ class DrainedCluster(FakeCluster):
             await self.apply(replace(MIGRATION, source="a"), labels={AUTOMATIC_LABEL: "true"})
 
     async def _step(self) -> None:
-        if "deletionTimestamp" in self.metadata and not self.metadata.get("finalizers") and self.objects.pop(POD, None):
+        if "deletionTimestamp" in self.metadata and not self.metadata.get("finalizers") and POD in self.objects:
+            del self.objects[POD]
             self.drained_with = self.volume().node
         self.steps_until_uncordon -= 1
         if self.steps_until_uncordon == 0:

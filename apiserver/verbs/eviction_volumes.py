@@ -16,7 +16,9 @@ def find_denial(context: HandlerContext, pod: Obj) -> errors.StatusError | None:
     """Returns the response if the pod must wait for a volume. It has no Retry-After, so kubectl prints it at once."""
     if pod["metadata"].get("deletionTimestamp") or (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
         return None
-    node = _cached(context, "nodes", "", pod["spec"].get("nodeName", ""))
+    if not (node_name := pod.get("spec", {}).get("nodeName")):
+        return None
+    node = _cached(context, "nodes", "", node_name)
     if not (node.get("spec", {}).get("unschedulable") and is_condition_true(node, "Ready")):
         return None
     records = _replicated_volumes(context, pod)

@@ -82,11 +82,11 @@ def test_a_restore_with_the_workers_password(
     assert is_clean(host)
 
 
-def test_a_verification(tmp_path: Path, host: StorageHost) -> None:
+def test_a_volume_that_does_not_fit_is_verified_as_a_stream(tmp_path: Path, host: StorageHost) -> None:
     access, _ = forge(tmp_path, *LARGE)
     backups, lines = Backups([access], print), list[str]()
     result = rehearsal.verify(host.layout, backups, backups.list()[0].id, None, lines.append)
-    assert "is getting too full" in " ".join(lines)
+    assert "is getting too full" not in " ".join(lines)
     assert (result.problems, result.verified) == ([], {"pvc-1"})
     assert is_clean(host)
 

@@ -1,7 +1,9 @@
 """A node with real volume directories, whose repository and API are in memory."""
 
 import asyncio
+import io
 import itertools
+import tarfile
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
@@ -9,6 +11,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from apimachinery import Obj
@@ -25,7 +28,7 @@ from skiff.backup import (
     worker_passwords,
 )
 from skiff.backup.capture import pause, scan
-from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.backup.restic_output import Damage
 from skiff.storage import node_parts, schedule_update
 from skiff.storage.agent import receiver
@@ -87,6 +90,23 @@ class FakeRestic:
             elif path not in self.errors:
                 (target / path[1:]).write_bytes(data)
         return {path: self.errors[path] for path in files if path in self.errors}
+
+    def write_output(self, arguments: Sequence[str], descriptor: int) -> None:
+        """Lists a directory recursively, or dumps it."""
+        command, *_, snapshot, root = arguments
+        files = {path: data for path, data in self.files[snapshot].items() if f"{path}/".startswith(f"{root}/")}
+        with open(descriptor, "wb", closefd=False) as output:
+            if command == "ls":
+                entries = [{"path": path, "type": "dir" if data is None else "file"} for path, data in files.items()]
+                output.write(msgspec.json.Encoder().encode_lines([{"id": snapshot}, *entries]))
+                return
+            with tarfile.open(fileobj=output, mode="w|") as archive:
+                for path, data in files.items():
+                    if path in self.errors:
+                        raise ResticError(self.errors[path])
+                    member = tarfile.TarInfo(path)
+                    member.type, member.size = (tarfile.DIRTYPE, 0) if data is None else (tarfile.REGTYPE, len(data))
+                    archive.addfile(member, io.BytesIO(data or b""))
 
     def forget(self, snapshots: Sequence[str], prune: bool = True) -> None:
         self.listing = [snapshot for snapshot in self.listing if snapshot["id"] not in snapshots]

@@ -294,7 +294,7 @@ def test_a_clone_does_not_get_the_size_to_which_its_source_grows_meanwhile(
 def test_a_backup_does_not_pass_off_the_link_as_the_files_that_are_imported_meanwhile(
     pool: Pool, layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def import_first(*arguments: Any) -> tuple[str, str]:
+    def import_first(*arguments: Any, **_options: object) -> tuple[str, str]:
         pool.import_files(A, MIN_CAPACITY)
         return back_up(*arguments)
 

@@ -24,6 +24,7 @@ ABOUT_KINDS = {
     "apiserver/verbs/delete.py": "a warning to clients that delete Jobs",
     "apiserver/verbs/dispatch.py": "resources that are not stored, and warnings of old ones",
     "apiserver/verbs/eviction.py": "evicting a pod within its budgets",
+    "apiserver/verbs/eviction_volumes.py": "deferring an eviction until the pod's volumes move",
 }
 
 

@@ -1,8 +1,7 @@
 """The file layout and the settings of this host's node.
 
 skiff uses and removes only the paths in `Layout`. `skiff up` or `skiff join` writes the settings, and all other
-commands read them. A later `skiff up` with different flags updates them, or fails with an error that names the
-immutable flag.
+commands read them. A later `skiff up` with different flags updates them, or names the flag that is immutable.
 """
 
 import hashlib
@@ -224,10 +223,6 @@ class Layout:
     def maintenance(self) -> Path:
         """The directory for this node's job in a reboot or upgrade of all nodes, and for its package."""
         return self.state / "maintenance-job"
-
-    @property
-    def maintenance_backups(self) -> Path:
-        return self.auto_backups / "before-maintenance"
 
     @property
     def clock_history(self) -> Path:

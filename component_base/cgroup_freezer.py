@@ -1,5 +1,6 @@
-"""Stops and resumes all processes of a cgroup tree, which they cannot notice or prevent. Supports cgroup v1 and v2.
+"""Stops and resumes all processes of a cgroup tree, which they cannot prevent. Supports cgroup v1 and v2.
 
+Afterwards, calls such as epoll_wait(2) may fail with EINTR, as after SIGSTOP and SIGCONT; see signal(7).
 See the kernel's admin-guide/cgroup-v1/freezer-subsystem.rst, and `cgroup.freeze` in admin-guide/cgroup-v2.rst.
 """
 

@@ -15,7 +15,7 @@ _INOTIFY_MASK = 0x8 | 0x100 | 0x200 | 0x40 | 0x80 | 0x01000000
 def watch_directories(directories: Path | Iterable[Path], on_change: Callable[[], object]) -> Iterator[None]:
     """Calls back on the event loop when a file in a directory is created, removed or written. Raises OSError."""
     loop = asyncio.get_running_loop()
-    descriptor = _call_libc("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
+    descriptor = call_libc("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
 
     def read() -> None:
         os.read(descriptor, 65536)
@@ -23,7 +23,7 @@ def watch_directories(directories: Path | Iterable[Path], on_change: Callable[[]
 
     try:
         for directory in [directories] if isinstance(directories, Path) else directories:
-            _call_libc("inotify_add_watch", descriptor, os.fsencode(directory), _INOTIFY_MASK)
+            call_libc("inotify_add_watch", descriptor, os.fsencode(directory), _INOTIFY_MASK)
         loop.add_reader(descriptor, read)
         yield
     finally:
@@ -39,7 +39,7 @@ def create_memfd(content: bytes = b"") -> int:
     if hasattr(os, "memfd_create"):
         descriptor = os.memfd_create("skiff", flags)  # noqa: TID251
     else:
-        descriptor = _call_libc("memfd_create", b"skiff", flags)
+        descriptor = call_libc("memfd_create", b"skiff", flags)
     os.write(descriptor, content)
     return descriptor
 
@@ -64,10 +64,11 @@ def open_pidfd(pid: int) -> int:
     """Returns a pidfd, which becomes readable when the process exits; see pidfd_open(2). Raises ProcessLookupError."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)  # noqa: TID251
-    return _call_libc("syscall", 434, pid, 0)  # the same number on all architectures; older C libraries have no wrapper
+    return call_libc("syscall", 434, pid, 0)  # the same number on all architectures; older C libraries have no wrapper
 
 
-def _call_libc(name: str, *arguments: object) -> int:
+def call_libc(name: str, *arguments: object) -> int:
+    """Calls a function of the C library. Raises OSError if its result is negative."""
     import ctypes
 
     libc = ctypes.CDLL(None, use_errno=True)

@@ -57,6 +57,82 @@ def open_beneath(root: str | os.PathLike[str], names: Sequence[str], mkdir_mode:
     return current_fd
 
 
+class TreeCursor:
+    """Reaches entries of a tree by relative path, never through a symlink. The root is "". Raises OSError.
+
+    It keeps the last parent directory open, so sorted paths are fastest.
+    """
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._parent: str | None = None
+        self._descriptor = -1
+
+    def close(self) -> None:
+        if self._parent is not None:
+            self._parent = None
+            os.close(self._descriptor)
+
+    def locate(self, path: str) -> str:
+        """Returns a path in which only the last component can be a symlink. It is valid until the next call."""
+        name = self._enter_parent(path)
+        return f"/proc/self/fd/{self._descriptor}/{name}"
+
+    def open(self, path: str) -> int:
+        """Returns a descriptor (O_PATH) of an entry, also of a symlink."""
+        name = self._enter_parent(path)
+        return os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=self._descriptor)
+
+    def lstat(self, path: str) -> os.stat_result | None:
+        """Returns None if the tree has no such entry."""
+        try:
+            name = self._enter_parent(path)
+            return os.lstat(name, dir_fd=self._descriptor)
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+                raise
+            return None
+
+    def _enter_parent(self, path: str) -> str:
+        if not is_normal_path(path):
+            raise OSError(errno.EINVAL, "not a path below the root", path)
+        parent, _, name = path.rpartition("/")
+        if parent != self._parent:
+            self.close()
+            self._descriptor = open_beneath(self._root, parent.split("/") if parent else ())
+            self._parent = parent
+        return name or "."
+
+
+def is_normal_path(path: str) -> bool:
+    """Returns whether a path is "", or relative and without empty, "." and ".." components."""
+    return not path or ("\0" not in path and {"", ".", ".."}.isdisjoint(path.split("/")))
+
+
+@contextlib.contextmanager
+def open_regular(path: str | os.PathLike[str], flags: int) -> Iterator[int]:
+    """Yields a descriptor of a regular file. Raises OSError, without opening it, for a symlink, FIFO or device."""
+    handle = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+    try:
+        if not stat.S_ISREG(os.fstat(handle).st_mode):
+            raise OSError(errno.EINVAL, "not a regular file", os.fspath(path))
+        descriptor = reopen(handle, flags)
+    finally:
+        os.close(handle)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def reopen(handle: int, flags: int) -> int:
+    """Opens the file of an O_PATH descriptor, if possible so that reading it does not write its access time."""
+    try:
+        return os.open(f"/proc/self/fd/{handle}", flags | os.O_NOATIME)
+    except PermissionError:
+        return os.open(f"/proc/self/fd/{handle}", flags)
+
+
 def open_no_symlinks(
     path: str | os.PathLike[str], untrusted_depth: int, flags: int, mode: int = 0o666, mkdir_mode: int | None = None
 ) -> int:

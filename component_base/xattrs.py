@@ -18,6 +18,8 @@ from component_base.safe_paths import open_beneath
 TRUSTED, SELINUX_LABEL = b"trusted.", b"security.selinux"
 #: Other attributes, such as system.nfs4_acl, have a meaning only in their own filesystem.
 _PORTABLE = TRUSTED, b"user.", b"security.", b"system.posix_acl_"
+#: Security modules give these to every file.
+_LABELS = SELINUX_LABEL, b"security.SMACK64", b"security.ima", b"security.evm"
 #: No program that works by path reaches further.
 _PATH_MAX = 4096
 #: A tenant can keep adding directories.
@@ -52,13 +54,13 @@ def read(tree: Path, paths: Iterable[str] | None = None) -> Iterator[tuple[str, 
     paths = (path for path, _ in list_paths(tree)) if paths is None else paths
     for directory, siblings in groupby(paths, lambda path: os.path.dirname(path) if path else None):
         if directory is None:
-            yield "", tree.lstat().st_mode, _read_file(str(tree))
+            yield "", tree.lstat().st_mode, read_file(str(tree))
             continue
         with _unless_vanished(directory), _open_directory(tree, directory) as opened:
             for path in siblings:
                 file = os.path.join(opened, os.path.basename(path))
                 with _unless_vanished(path):
-                    yield path, os.lstat(file).st_mode, _read_file(file)
+                    yield path, os.lstat(file).st_mode, read_file(file)
 
 
 @contextmanager
@@ -80,10 +82,12 @@ def _unless_vanished(path: str) -> Iterator[None]:
             raise OSError(error.errno, error.strerror, path) from error
 
 
-def _read_file(file: str) -> Attributes:
+def read_file(file: str, follow_symlinks: bool = False) -> Attributes:
+    """Returns the attributes of one file that another filesystem can have too."""
     try:
-        names = map(os.fsencode, os.listxattr(file, follow_symlinks=False))
-        return {name: os.getxattr(file, name, follow_symlinks=False) for name in names if name.startswith(_PORTABLE)}
+        listed = map(os.fsencode, os.listxattr(file, follow_symlinks=follow_symlinks))
+        names = (name for name in listed if name.startswith(_PORTABLE))
+        return {name: os.getxattr(file, name, follow_symlinks=follow_symlinks) for name in names}
     except OSError as error:
         if error.errno not in (errno.ENOTSUP, errno.ENODATA):  # removing one changes the ctime, which callers notice
             raise
@@ -100,9 +104,9 @@ def has_trusted(tree: Path, paths: Iterable[str] | None = None) -> bool:
         return True
 
 
-def write(file: Path, desired: Attributes) -> dict[bytes, OSError]:
+def write(file: Path | str, desired: Attributes) -> dict[bytes, OSError]:
     """Gives a file these attributes. Returns the errors by attribute. Nobody else may write to its parents."""
-    present, errors = _read_file(str(file)), {}
+    present, errors = read_file(str(file)), {}
     for name in present.keys() - desired.keys():
         if name.startswith((TRUSTED, b"user.")):  # the kernel adds others by itself
             os.removexattr(file, name, follow_symlinks=False)
@@ -115,6 +119,27 @@ def write(file: Path, desired: Attributes) -> dict[bytes, OSError]:
         except OSError as error:
             errors[name] = error
     return errors
+
+
+def replace(file: str, desired: Attributes) -> dict[bytes, OSError]:
+    """Like `write`, for a file that may have other ACLs and capabilities. It needs no more room than a new file."""
+    present = without_labels(read_file(file), desired)
+    if present == desired:
+        return {}
+    for name in without_labels(present, {}):
+        os.removexattr(file, name, follow_symlinks=False)
+    return write(file, desired)
+
+
+def without_labels(present: Attributes, desired: Attributes) -> dict[bytes, bytes]:
+    """Returns a file's attributes without those that the kernel has added by itself."""
+    return {name: value for name, value in present.items() if name in desired or not name.startswith(_LABELS)}
+
+
+def portable(attributes: Mapping[str, bytes]) -> Attributes:
+    """Returns those of a file's attributes that `read_file` would."""
+    encoded = {os.fsencode(name): value for name, value in attributes.items()}
+    return {name: value for name, value in encoded.items() if name.startswith(_PORTABLE)}
 
 
 def describe_error(path: str, name: bytes, error: OSError) -> str:

@@ -33,6 +33,7 @@ PARAMETERS = frozenset({REPLICATE, REPLICATION_INTERVAL, FAILOVER_MAX_AGE})
 LIVE = "live"
 REPLICA, RESTORED = "replica", "restored"
 REPAIR_MESSAGE = "it was restored from a backup that is not marked consistent, so a database in it may be corrupt"
+_DAY_SECONDS = 86_400
 _COPY_NAME = re.compile(rf"\A({REPLICA}|{RESTORED})\.([0-9]{{1,10}})\.([0-9]{{1,14}})\Z")
 
 Generation = Annotated[int, msgspec.Meta(ge=0, lt=1 << 31)]
@@ -88,6 +89,20 @@ class Replica(JsonStruct, frozen=True):
     gaps: str = ""
     #: The backups up to this sequence were complete before this replica was begun.
     afterBackup: int = 0
+    #: For how long the pods or their writes were paused for it; None if that is unknown.
+    pauseSeconds: float | None = None
+    #: What its updates write on its node: an average over `measuredSeconds`, which grow to a day.
+    bytesPerDay: int = 0
+    measuredSeconds: float = 0.0
+
+    def with_write_rate(self, earlier: "Replica | None", written_bytes: int | None) -> "Replica":
+        """Returns this replica with the moving average of an `earlier` one, and the bytes of the update since."""
+        if earlier is None or written_bytes is None or earlier.node != self.node or earlier.time >= self.time:
+            return self
+        interval = self.time - earlier.time
+        history = max(0.0, min(earlier.measuredSeconds, _DAY_SECONDS - interval))
+        rate = (earlier.bytesPerDay * history + written_bytes * _DAY_SECONDS) / (history + interval)
+        return replace(self, bytesPerDay=min(round(rate), 1 << 62), measuredSeconds=round(history + interval, 3))
 
 
 class LastBackup(JsonStruct, frozen=True):
@@ -274,6 +289,13 @@ def how_to_restore(record: VolumeRecord, claim: str) -> str:
     if record.replica:  # it is usually newer than the last backup
         return how_to_choose(claim)
     return f"`{shell_command('skiff restore', '--pvc', claim)}` restores it from a backup; or {how_to_choose(claim)}"
+
+
+def describe_difference(node: str, files: str) -> str:
+    return (
+        f"its replica on node {node} differed at {files} although no change was seen, and now equals the volume again. "
+        "A power loss or a failing disk of either node can cause that; compare the volume's files with a backup"
+    )
 
 
 def describe_repair(claim: str) -> str:

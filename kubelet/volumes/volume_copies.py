@@ -1,9 +1,11 @@
 """The generation and the other copies of a `standard` volume on this node; see `contracts/volume_records.py`.
 
     .skiff-copies/pvc-UID/state         a `DiskState`; without one, the generation is 0
-    .skiff-copies/pvc-UID/KIND.N.TIME/  a complete `Copy`, which is never written
+    .skiff-copies/pvc-UID/KIND.N.TIME/  a complete `Copy`, which is never written under this name
     .skiff-copies/pvc-UID/gaps.COPY     the attributes or special files that this copy lacks, if any
     .skiff-copies/pvc-UID/work/         belongs to the transfer that has the lock
+    .skiff-copies/pvc-UID/partial/      what an unfinished transfer has received, and the next one continues
+    .skiff-copies/pvc-UID/update/       see `replica_journal.py`
 
 All functions block, and raise OSError.
 """
@@ -17,6 +19,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import asdict, replace
 
+from component_base.clock import SystemClock
 from component_base.durability import make_directories, rename, sync_filesystem, write_private
 from component_base.file_locks import file_lock
 from component_base.safe_paths import remove_tree
@@ -33,7 +36,10 @@ from contracts.volume_records import (
     VolumeRecord,
 )
 from kubelet.volumes.local_path_store import DIVERGED, IMPORTED, MIGRATED, REPLACED, LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes.replica_journal import Journal
 
+#: How long the data of an interrupted transfer wait for the next one.
+PARTIAL_SECONDS = 86_400
 #: The prefix of a migrated volume that is being removed from a full disk, so that no part passes for the whole.
 _REMOVING = ".skiff-removing."
 
@@ -48,6 +54,8 @@ class VolumeCopies:
         self.directory = store.copies / volume
         self.state_file = self.directory / "state"
         self.work = self.directory / "work"
+        self.partial = self.directory / "partial"
+        self.journal = Journal(self.directory)
 
     def state(self) -> DiskState:
         try:
@@ -58,7 +66,18 @@ class VolumeCopies:
             raise OSError(errno.EBADMSG, f"{self.state_file} is damaged; remove it") from None
 
     def copies(self) -> list[Copy]:
-        return Copy.parse_all(path.name for path in self.directory.glob("*"))
+        """Returns the complete copies. A replica with a committed update has its `path` only after `recover`."""
+        before = self.journal.committed()
+        names = {path.name for path in self.directory.glob("*")}
+        if update := self.journal.committed() or before:  # another process may begin or finish one meanwhile
+            names = names - {update.old_name} | {update.new_name}
+        return Copy.parse_all(names)
+
+    def recover(self) -> None:
+        """Completes or discards an update of the replica. Needs the transfer lock."""
+        if self.journal.directory.exists():
+            with self.lock("state"):
+                self.journal.recover()
 
     def replicas(self) -> list[Copy]:
         """Returns the replicas, oldest first. There are several only after an interrupted or incomplete transfer."""
@@ -128,6 +147,8 @@ class VolumeCopies:
         if not self._is_promotable(record):
             return
         with self.lock("state"):
+            if record.origin.startswith(REPLICA):
+                self.journal.finish()
             if not self._is_promotable(record) or (source := self._find(record.origin)) is None:
                 return
             if source != self.live and os.path.lexists(self.live):
@@ -185,6 +206,8 @@ class VolumeCopies:
     def drop(self, names: Collection[str], now: float) -> bool:
         """Moves copies to the trash. Returns False, and does nothing, while a transfer has the volume."""
         with self.lock("transfer", wait=False) as is_free, self.lock("state"):
+            if is_free:
+                self.journal.recover()
             for copy in self.copies() if is_free else ():
                 if ALL_COPIES not in names and str(copy) not in names:
                     continue
@@ -240,11 +263,31 @@ def encode_reports(store: LocalPathVolumeStore) -> str:
 
 
 def remove_abandoned_work(store: LocalPathVolumeStore) -> None:
-    """Frees the space of transfers that were killed."""
+    """Frees the space of transfers that were killed, and completes the updates that they had committed."""
     for leftover in store.directory.glob(f"{_REMOVING}*"):
         store.erase(leftover)
+    errors = []
     for copies in list_all(store):
-        if copies.work.exists():
-            with copies.lock("transfer", wait=False) as is_free, copies.lock("state"):
-                if is_free:
+        try:
+            _clean_up(store, copies)
+        except OSError as error:  # the other volumes may free the space that it needs
+            errors.append(error)
+    if errors:
+        raise errors[0]
+
+
+def _clean_up(store: LocalPathVolumeStore, copies: VolumeCopies) -> None:
+    def is_partial_expired() -> bool:
+        try:
+            return SystemClock().now() - copies.partial.stat().st_mtime > PARTIAL_SECONDS or store.is_disk_low()
+        except FileNotFoundError:
+            return False
+
+    if copies.work.exists() or copies.journal.directory.exists() or is_partial_expired():
+        with copies.lock("transfer", wait=False) as is_free:
+            if is_free:
+                with copies.lock("state"):
                     remove_tree(copies.work)
+                if is_partial_expired():
+                    remove_tree(copies.partial)
+                copies.recover()

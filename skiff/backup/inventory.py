@@ -61,13 +61,15 @@ def claim_path(claim: str) -> str:
     return f"/api/v1/namespaces/{path_segment(namespace)}/persistentvolumeclaims/{path_segment(name)}"
 
 
-async def warn_about_claim(node: str, claim: str, reason: str, message: str, client: RestClient) -> None:
+async def warn_about_claim(
+    node: str, claim: str, reason: str, message: str, client: RestClient, component: str = "skiff-backup"
+) -> None:
     """Creates a Warning Event about the PVC NAMESPACE/NAME."""
     namespace, _, name = claim.partition("/")
     reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": namespace, "name": name}
     with tolerate(403, 404):  # a worker may only read the PVCs of its pods
         reference["uid"] = (await client.get(claim_path(claim)))["metadata"].get("uid", "")
-    correlator = EventCorrelator("skiff-backup", node)
+    correlator = EventCorrelator(component, node)
     if correlated := correlator.correlate(reference, "Warning", reason, message, SystemClock().now()):
         await client.create(f"/api/v1/namespaces/{path_segment(namespace)}/events", correlated[0])
 

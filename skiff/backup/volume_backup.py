@@ -17,7 +17,7 @@ from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, inventory, parent_snapshots, pause_policy
 from skiff.backup.capture import pause
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
-from skiff.backup.capture.scan import CaptureError, Entry, Scan, filesystem_time_ns, scan, walk
+from skiff.backup.capture.scan import CaptureError, Entries, Scan, filesystem_time_ns, scan, walk
 from skiff.backup.catalog import MAX_BYTES, Consistency, VolumeBackup
 from skiff.backup.restic import Restic, ResticError
 from skiff.backup.restic_output import listed_name
@@ -164,7 +164,9 @@ class VolumeUploader:
             self._upload(copies[name], can_be_parent=not reason)
 
         def scan_after(name: str) -> None:
-            copies[name].after = scan(self._paths[name], mapped, others=later_scans)
+            copies[name].after = scan(
+                self._paths[name], mapped, others=later_scans, earlier=copies[name].before.entries
+            )
             later_scans.append(copies[name].after)
 
         for step in (scan_before, upload, scan_after):
@@ -227,7 +229,8 @@ class VolumeUploader:
         group = []
         for copy in copies:
             copy.after.check_capturable()
-            copied = {path: e for path, e in self._stored_entries(copy).items() if not copy.before.window.covers(e)}
+            entries = self._stored_entries(copy)
+            copied = entries.select(path for path, entry in entries.items() if not copy.before.window.covers(entry))
             group.append(StagedChanges(copy.path, copied, self.directory / SCRATCH / copy.path.name, budget))
 
         def find_writers() -> tuple[pause.Writers, float]:
@@ -246,14 +249,14 @@ class VolumeUploader:
             stored[copy.path.name] = replace(described, changes=snapshot, pause_seconds=round(seconds, 3))
         return stored
 
-    def _stored_entries(self, copy: _LiveCopy) -> dict[str, Entry]:
+    def _stored_entries(self, copy: _LiveCopy) -> Entries:
         """Returns the entries from before the copy that it has. It may have missed some in a renamed directory."""
         ctimes = self.restic.ctimes(copy.snapshot)
-        return {
-            path: entry
+        return copy.before.entries.select(
+            path
             for path, entry in copy.before.entries.items()
             if ctimes.get(listed_name(f"/{copy.path.name}/{path}".rstrip("/"))) == entry.ctime_ns // 1000
-        }
+        )
 
     def _describe_live(
         self,

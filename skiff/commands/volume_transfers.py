@@ -11,7 +11,7 @@ from component_base.clock import SystemClock
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.storage_operations import TransferSpec, TransferVolume
-from contracts.volume_records import LIVE, Copy
+from contracts.volume_records import LIVE, Copy, Replica
 from kinds.parts import ages
 from skiff.backup.repository import Backups
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
@@ -54,10 +54,23 @@ def _age(time: float) -> str:
     return ages.human_duration(max(0, SystemClock().now() - time)) if time else "-"
 
 
+def _cost(replica: Replica | None) -> tuple[str, str]:
+    """Returns the bytes that a replica writes a day, and its last pause."""
+    if replica is None:
+        return "-", "-"
+    rate = replica.bytesPerDay
+    written = f"{rate / 1e9:.1f}GB" if rate >= 1e9 else f"{rate / 1e6:.0f}MB"
+    pause = "-" if replica.pauseSeconds is None else f"{replica.pauseSeconds:.3f}s"
+    return written if replica.measuredSeconds else "-", pause
+
+
 @click.command(short_help="Show each volume's node, replica and backup.")
 @STATE_DIR
 def status(state_dir: Path) -> None:
-    """Show the volumes of all nodes, with the age of their replica, last good backup and last verification."""
+    """Show the volumes of all nodes, with the age of their replica, last good backup and last verification.
+
+    WRITES/DAY estimates what the replica's updates write on its node. PAUSE is how long the last one paused the pods.
+    """
 
     async def read(cluster: Cluster) -> None:
         nodes, rows, hints = await cluster.nodes(), [], []
@@ -84,8 +97,11 @@ def status(state_dir: Path) -> None:
                 state = "NeedsRepair"
                 pod = record.repair.podName and f" (its repair pod is {record.repair.podName})"
                 hints.append(volume_records.held_notice(title) + pod)
-            rows.append((title, record.copy_hold or state, volume.node, *replica, *map(_age, backup)))
-        print_table([("PVC", "STATE", "NODE", "REPLICA", "REPLICATED", "BACKED-UP", "VERIFIED"), *sorted(rows)])
+            rows.append(
+                (title, record.copy_hold or state, volume.node, *replica, *_cost(record.replica), *map(_age, backup))
+            )
+        header = "PVC", "STATE", "NODE", "REPLICA", "REPLICATED", "WRITES/DAY", "PAUSE", "BACKED-UP", "VERIFIED"
+        print_table([header, *sorted(rows)])
         for hint in sorted(hints):
             click.echo(hint, err=True)
 

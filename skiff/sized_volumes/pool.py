@@ -17,16 +17,16 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from component_base import mount_table, xattrs
+from component_base import mount_table, sparse_files, xattrs
 from component_base.clock import SystemClock
 from component_base.durability import exchange, make_directories, rename, sync_directory, sync_filesystem
 from component_base.failpoints import failpoint
 from component_base.file_locks import file_lock
-from component_base.safe_paths import remove_tree
+from component_base.safe_paths import TreeCursor, open_beneath, open_regular, remove_tree
 from contracts.local_path_volumes import VOLUME_NAME
 from contracts.sized_volumes import (
     HOW_TO_GET_ROOM,
@@ -52,6 +52,8 @@ MIN_FREEZE_SECONDS = 0.02
 IMPORT_SLACK_FRACTIONS = 0.02, 0.08, 0.25
 #: How often a copy checks whether it has been cancelled.
 CANCEL_POLL_SECONDS = 0.2
+#: rsync may read the holes of a file that has fewer.
+MIN_SKIPPED_HOLE_BYTES = 16 * MIB
 _BLOCK_BYTES = 512
 
 
@@ -114,6 +116,36 @@ class Draft:
                 raise VolumeFullError(capacity_of(self.image)) from error
             raise
         sync_filesystem(target)
+
+    def copy_sparse_files(self, source: Path) -> None:
+        """Spares `copy_from` the missing files with large holes, which rsync would read. `source` must be unused."""
+        copied = set()
+        with closing(TreeCursor(source)) as originals, closing(TreeCursor(self.root)) as copies:
+            for path, _ in xattrs.list_paths(source):
+                self.cancellation.check()
+                info = originals.lstat(path)
+                if not info or info.st_size - info.st_blocks * _BLOCK_BYTES < MIN_SKIPPED_HOLE_BYTES:
+                    continue
+                if info.st_ino not in copied:  # rsync adds the other hard links
+                    copied.add(info.st_ino)
+                    with suppress(OSError):  # rsync then copies the file, and reports any error
+                        os.close(open_beneath(self.root, Path(path).parent.parts, mkdir_mode=0o700))
+                        self._copy_sparse_file(originals.locate(path), copies.locate(path), info)
+
+    def _copy_sparse_file(self, source: str, target: str, info: os.stat_result) -> None:
+        with open_regular(source, os.O_RDONLY) as original, open(target, "xb", 0) as copy:
+            try:
+                copy.truncate(info.st_size)
+                for start, end in sparse_files.data_ranges(original, 0, info.st_size):
+                    for offset in range(start, end, MIB):
+                        self.cancellation.check()
+                        sparse_files.write(
+                            copy.fileno(), offset, sparse_files.read(original, offset, min(MIB, end - offset))
+                        )
+                os.utime(copy.fileno(), ns=(info.st_atime_ns, info.st_mtime_ns))
+            except OSError:
+                os.unlink(target)
+                raise
 
     def _run(self, command: Sequence[str], confinement: Confinement) -> subprocess.CompletedProcess[str]:
         """Runs a confined program until it exits or is cancelled. A sparse file can keep it busy for days."""
@@ -293,6 +325,7 @@ class Pool:
 
     def fill(self, draft: Draft, files: Path, capacity: int) -> None:
         """Copies a volume's own files into its draft, which may grow a little beyond the `capacity`."""
+        draft.copy_sparse_files(files)
         for fraction in IMPORT_SLACK_FRACTIONS:
             with suppress(VolumeFullError):
                 return draft.copy_from(files)

@@ -1,6 +1,7 @@
 """Copies a group of volumes from one node's agent to another's, in rounds. Functions raise AgentError."""
 
 import asyncio
+import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -10,7 +11,11 @@ from component_base.tasks import wait_for_first
 from contracts.volume_records import REPLICA, Copy
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.node.workflow import Reporter
+from skiff.storage.agent.blocks import KEY_BYTES
 from skiff.storage.agent.connection import printable
+from skiff.storage.agent.delta_messages import DeltaRound, Outcome
+from skiff.storage.agent.delta_receiver import DeltaReceiver
+from skiff.storage.agent.delta_sender import DeltaSender
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
@@ -95,35 +100,59 @@ class GroupCopy:
     milliseconds: int = 0
     #: By volume, what its copy lacks after the last round, or "".
     gaps: dict[str, str] = field(default_factory=dict)
+    #: By volume, after `seal`. The bytes are known only where a replica was updated by blocks.
+    outcomes: dict[str, Outcome] = field(default_factory=dict)
+    written_bytes: dict[str, int] = field(default_factory=dict)
+    #: Why rsync copies whole files, or "".
+    fallback: str = ""
+    _has_blocks: bool = False
+    #: By volume, the destination's earlier replica, or "".
+    _bases: dict[str, str] = field(default_factory=dict)
     _size: int = 0
 
     async def copy_live(self, needs_listing: bool = False) -> None:
         """Copies as much as is useful while the pods run. `finish_running` needs a listing."""
         for name, claim in self.claims.items():
             base, has_files = await self.destination.call(Receiver.begin, name, claim)
+            self._bases[name] = base or ""
             await self.source.call(Sender.begin, name, base or "", has_files)
+        self.fallback = await self._begin_blocks()
+        self._has_blocks = not self.fallback
         clock, previous = SystemClock(), float("inf")
-        for _ in range(MAX_LIVE_ROUNDS):
-            started = clock.monotonic()
-            rounds = await self.source.call(Sender.plan_round, False)
-            is_unlisted = any(planned.files is None for planned in rounds.values())
-            if is_unlisted and needs_listing:
-                raise AgentError("volumes with more than about half a million files cannot be replicated")
-            await self._copy(rounds, is_final=False)
+        for number in range(MAX_LIVE_ROUNDS):
+            if self._has_blocks:
+                deltas = await self.source.call(DeltaSender.plan_delta, False)
+                started = clock.monotonic()  # another round would not shorten the scan
+                await self._copy_blocks(deltas, is_final=False, is_first=number == 0)
+            else:
+                started = clock.monotonic()
+                rounds = await self.source.call(Sender.plan_round, False)
+                is_unlisted = any(planned.files is None for planned in rounds.values())
+                if is_unlisted and needs_listing:
+                    raise AgentError(f"a volume with so many files cannot be replicated, since {self.fallback}")
+                await self._copy(rounds, is_final=False)
+                if is_unlisted:
+                    break
             seconds = clock.monotonic() - started
-            if is_unlisted or not MIN_ROUND_SECONDS < seconds < previous / 2:
+            if not MIN_ROUND_SECONDS < seconds < previous / 2:
                 break
             previous = seconds
 
     async def finish_stopped(self) -> None:
         self.milliseconds = int(SystemClock().now() * 1000)
-        await self._copy(await self.source.call(Sender.plan_round, True), is_final=True)
+        if self._has_blocks:
+            await self._copy_blocks(await self.source.call(DeltaSender.plan_delta, True), is_final=True)
+        else:
+            await self._copy(await self.source.call(Sender.plan_round, True), is_final=True)
         await self.source.call(Sender.check_unchanged)
 
     async def finish_running(self) -> None:
         self.milliseconds = int(SystemClock().now() * 1000)
         claims = list(map(str, self.claims.values()))
-        await self._copy(await self.source.call(Sender.plan_capture, claims), is_final=True)
+        if self._has_blocks:
+            await self._copy_blocks(await self.source.call(DeltaSender.capture_delta, claims), is_final=True)
+        else:
+            await self._copy(await self.source.call(Sender.plan_capture, claims), is_final=True)
 
     def check_complete(self) -> None:
         for name, gaps in self.gaps.items():
@@ -141,8 +170,67 @@ class GroupCopy:
         copies = {name: Copy(REPLICA, generations[name], self.milliseconds) for name in self.claims}
         await self.destination.call(Receiver.seal, copies)
         names = {name: str(copy) for name, copy in copies.items()}
-        await self.source.call(Sender.remember, names)
+        if not self._has_blocks:
+            await self.source.call(Sender.remember, names)
+            fallback = self.fallback and f"its changed files were written as a whole, since {self.fallback}"
+            self.outcomes = {name: Outcome(fallback=fallback) for name in names}
+            return names
+        for name, replica in names.items():
+            self.outcomes[name] = await self.source.call(DeltaSender.record, name, replica)
+            if self._bases[name]:
+                self.written_bytes[name] = await self.destination.call(DeltaReceiver.written_bytes, name)
         return names
+
+    async def _begin_blocks(self) -> str:
+        """Tells the source what the destination has. Returns why they cannot transfer blocks, or ""."""
+        source, destination, key = self.source, self.destination, secrets.token_bytes(KEY_BYTES)
+        try:
+            if not await source.call(DeltaSender.prepare, self._bases, key):
+                return f"node {source.node} has too little memory to list the files"
+        except UnknownMethodError:
+            return f"node {source.node} needs `skiff upgrade`"
+        try:
+            bases = {name: await destination.call(DeltaReceiver.describe_base, name, key) for name in self.claims}
+        except UnknownMethodError:
+            return f"node {destination.node} needs `skiff upgrade`"
+        for name, base in bases.items():
+            if not await source.call(DeltaSender.accept_base, name, base):
+                await relay(source, destination, 0, lambda _: None, self._pass_listing(name))
+        return ""
+
+    async def _pass_listing(self, name: str) -> None:
+        while listing := await self.destination.call(DeltaReceiver.list_base, name):
+            await self.source.call(DeltaSender.add_listing, name, listing)
+
+    async def _copy_blocks(self, rounds: Mapping[str, DeltaRound], is_final: bool, is_first: bool = False) -> None:
+        source, destination = self.source, self.destination
+        if rounds.keys() != self.claims.keys() or any(bool(p.summary) != is_final for p in rounds.values()):
+            raise AgentError(f"node {source.node} has offered something else than was requested")
+        if growth := sum(planned.growth for planned in rounds.values()):
+            await destination.call(Receiver.check_space, min(growth, 1 << 62))
+        for name, planned in rounds.items():
+            if planned.has_changes:
+                self.report(
+                    f"copying {planned.size / 1e6:.1f} MB of PVC {self.claims[name]} to node {destination.node}"
+                )
+            await relay(source, destination, planned.size, self.report, self._send_batches(name, planned, is_first))
+            self.gaps[name] = printable(await destination.call(Receiver.describe_gaps, name))
+
+    async def _send_batches(self, name: str, planned: DeltaRound, is_first: bool) -> None:
+        source, destination, incomplete = self.source, self.destination, set[int]()
+        destination.peer = None  # blocks flow one way
+        while planned.has_changes and (batch := await source.call(DeltaSender.next_batch, name, incomplete)):
+            digests = await destination.call(DeltaReceiver.compare, name, batch)
+            receiving = asyncio.ensure_future(destination.call(DeltaReceiver.receive_blocks, name))
+            sending = asyncio.ensure_future(source.call(DeltaSender.send_blocks, name, digests))
+            try:
+                _, written = await asyncio.gather(receiving, sending)
+            finally:
+                receiving.cancel()
+                sending.cancel()
+                await asyncio.gather(receiving, sending, return_exceptions=True)
+            incomplete = await destination.call(DeltaReceiver.accept, name, written, is_first)
+        await destination.call(DeltaReceiver.end_round, name, planned.summary)
 
     async def _copy(self, rounds: Mapping[str, Round], is_final: bool) -> None:
         source, destination = self.source, self.destination

@@ -5,19 +5,22 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 
+import httpx
 from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
+from apimachinery.errors import StatusError
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
 from contracts.volume_records import LIVE, REPLICA, RESTORED, Copy, DiskReport, Hold, Replica
-from skiff.backup import manifests, repository_check
+from skiff.backup import inventory, manifests, repository_check
 from skiff.backup.catalog import Consistency
 from skiff.backup.repository import Backups
 from skiff.backup.volume_data import new_repair_id
 from skiff.errors import CommandError
 from skiff.storage import copying, node_loss, preconditions, volume_pods
+from skiff.storage.agent.connection import printable
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
@@ -117,7 +120,13 @@ class Preparation:
         replica = Replica(copy.destination.node, copy.milliseconds / 1000, tuple(copy.claims), afterBackup=after)
 
         def record_replica(volume: Volume) -> Obj:
-            return volume.patch(replace(volume.record, replica=replace(replica, gaps=copy.gaps.get(volume.name, ""))))
+            outcome = copy.outcomes[volume.name]
+            described = replace(
+                replica.with_write_rate(volume.record.replica, copy.written_bytes.get(volume.name)),
+                gaps=copy.gaps.get(volume.name, ""),
+                pauseSeconds=None if copy.fallback else round(outcome.pause_seconds, 3),
+            )
+            return volume.patch(replace(volume.record, replica=described))
 
         await self._locks.update(record_replica)
         self._report(f"{self._title} is replicated to node {copy.destination.node}")
@@ -186,7 +195,7 @@ class Preparation:
             if len(candidates) > 1 and not size and not (replica and replica.node == node):
                 size = await (await self._agents.get(self._source)).call(Sender.size, list(self._requests))
             try:
-                await (await self._agents.get(node)).call(Receiver.check_space, size)
+                await (await self._agents.get(node)).call(Receiver.check_space, size, list(self._requests))
                 if self._spec.type == "Migrate":
                     await self._reserve(await self._agents.get(node))
                 return await self._agents.get(node)
@@ -210,7 +219,20 @@ class Preparation:
 
     async def _seal(self, copy: GroupCopy) -> list[VolumeStatus]:
         names = await copy.seal({volume.name: volume.record.generation for volume in self._volumes})
+        for name, outcome in copy.outcomes.items():
+            claim = str(copy.claims[name])
+            if outcome.fallback:
+                await self._warn(claim, "TransferAtFullCost", printable(outcome.fallback))
+            if outcome.difference:
+                message = volume_records.describe_difference(copy.destination.node, printable(outcome.difference))
+                await self._warn(claim, "ReplicaDiffered", message)
         return [self._result(volume, copy.destination.node, names[volume.name]) for volume in self._volumes]
+
+    async def _warn(self, claim: str, reason: str, message: str) -> None:
+        cluster, message = self._cluster, f"PVC {claim}: {message}"
+        self._report(f"warning: {message}")
+        with suppress(StatusError, httpx.TransportError):  # the transfer is complete without the Event
+            await inventory.warn_about_claim(cluster.node_name, claim, reason, message, cluster.client, "skiff-volumes")
 
     async def _stop_pods(self) -> None:
         self._check_not_on_hold(await self._locks.set(stopped=True))

@@ -24,6 +24,7 @@ from tests.integration.test_pool import (
     start,
 )
 from tests.integration.test_volume_copying import VOLUME, fill
+from tests.support.file_operations import overwrite
 from tests.support.storage_agents import StorageHost, describe_tree
 
 pytestmark = pytest.mark.root
@@ -85,6 +86,10 @@ async def test_a_migration_has_the_last_changes_in_its_image_even_if_they_leave_
         before = (live / "hard").stat()
         (live / "hard").write_bytes(os.urandom(before.st_size))
         os.utime(live / "hard", ns=(before.st_atime_ns, before.st_mtime_ns))
+        before = (live / "large").stat()
+        overwrite(live / "large", 0, b"in place")
+        os.utime(live / "large", ns=(before.st_atime_ns, before.st_mtime_ns))
+        os.link(live / "sparse", live / "dir/sparse")
         (live / "fifo").unlink()
         (live / "dir/empty").rmdir()
         (live / "dir/empty").symlink_to("/etc")
@@ -97,6 +102,18 @@ async def test_a_migration_has_the_last_changes_in_its_image_even_if_they_leave_
     assert pool.image(VOLUME)
     with pool.files(VOLUME) as root:
         assert describe_tree(root) == describe_tree(live)
+
+
+def test_an_import_does_not_read_holes(hosts: Hosts) -> None:
+    """Reading them would take longer than the test may."""
+    files, pool = hosts[1].copies(VOLUME).live, pool_file.pool_of(hosts[1].layout)
+    (files / "a").mkdir(parents=True)
+    (files / "z").touch()
+    overwrite(files / "z", 1 << 41, b"end")
+    os.link(files / "z", files / "a/link")
+    pool.import_files(VOLUME, MIN_CAPACITY)
+    with pool.files(VOLUME) as root, (root / "a/link").open("rb") as file:
+        assert (os.pread(file.fileno(), 9, 1 << 41), (root / "z").stat().st_nlink) == (b"end", 2)
 
 
 async def test_a_reservation_keeps_other_transfers_out_and_takes_the_promoted_files(hosts: Hosts) -> None:

@@ -1,13 +1,12 @@
-"""Two real agents copy a volume with rsync, and the copy is compared with the original."""
+"""Two real agents copy a volume, and the copy is compared with the original."""
 
 import asyncio
 import mmap
 import os
 import random
 import shutil
-import struct
 import subprocess
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -17,21 +16,19 @@ from kubelet.volumes.local_path_store import DIVERGED, MIGRATED, ClaimRecord, Lo
 from skiff.backup.capture.scan import SETTLE_NS
 from skiff.node.config.component_processes import storage_agent_command
 from skiff.storage import agent_client, copying, protocol
+from skiff.storage.agent.delta_receiver import DeltaReceiver
+from skiff.storage.agent.delta_sender import DeltaSender
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.agent_client import AgentError, start_local
 from skiff.storage.copying import GroupCopy
+from tests.support.file_operations import ACL, NET_BIND_SERVICE
 from tests.support.storage_agents import StorageHost, describe_tree
 
 pytestmark = pytest.mark.root
 VOLUME = "pvc-1"
-#: u::rw, u:70:r, g::r, mask::r, o::- in the kernel's format.
-ACL = b"\2\0\0\0" + b"".join(
-    struct.pack("<HHi", *entry) for entry in ((1, 6, -1), (2, 4, 70), (4, 4, -1), (16, 4, -1), (32, 0, -1))
-)
-NET_BIND_SERVICE = struct.pack("<5I", 0x2000001, 1 << 10, 0, 0, 0)
 
 
 class Pair:
@@ -111,7 +108,14 @@ def fill(live: Path) -> None:
         file.write(b"end")
 
 
-async def test_everything_survives_also_writes_that_leave_no_trace(pair: Pair) -> None:
+@pytest.mark.parametrize(
+    "lacking", [None, DeltaReceiver.describe_base, pytest.param(DeltaSender.prepare, marks=pytest.mark.long)]
+)
+async def test_everything_survives_also_writes_that_leave_no_trace(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, lacking: Callable[..., object] | None
+) -> None:
+    if lacking:  # as on a node of an earlier version, so that rsync is used
+        monkeypatch.setitem(protocol.METHODS, lacking, protocol.Method("unknown", None))
     live = pair.live
     fill(live)
     with (live / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
@@ -141,6 +145,7 @@ async def test_everything_survives_also_writes_that_leave_no_trace(pair: Pair) -
         assert copy.source.relayed_bytes < 500_000, "only differences are sent"
         assert describe_tree(pair.replica) == complete, "an interruption here would leave the last replica intact"
         await pair.finish(copy)
+    assert ("needs `skiff upgrade`" in copy.outcomes[VOLUME].fallback) == bool(lacking)
 
 
 @pytest.mark.long
@@ -185,6 +190,17 @@ async def test_a_source_that_sends_more_than_it_announced_is_stopped(pair: Pair)
         with pytest.raises(AgentError, match=r"too full|No space left"):
             await copying.relay(copy.source, copy.destination, 0, print, *calls)
     assert not pair.copies.work.exists()
+
+
+@pytest.mark.long
+async def test_blocks_that_do_not_fit_are_stopped_and_removed(pair: Pair) -> None:
+    (pair.live / "file").write_bytes(b"x" * 35_000_000)
+    await pair.replicate()
+    complete = describe_tree(pair.replica)
+    (pair.live / "file").write_bytes(os.urandom(35_000_000))
+    with pytest.raises(AgentError, match="too full"):
+        await pair.replicate()
+    assert (describe_tree(pair.replica), pair.copies.partial.exists()) == (complete, False)
 
 
 @pytest.mark.long
@@ -236,7 +252,8 @@ async def test_what_the_destination_cannot_store_marks_its_replica(pair: Pair, m
 async def test_nothing_is_dropped_if_a_node_cannot_check_attributes(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, key: str
 ) -> None:
-    monkeypatch.setitem(protocol.METHODS, Receiver.expect_attributes, protocol.Method("unknown", None))
+    for method in (Receiver.expect_attributes, DeltaReceiver.describe_base):
+        monkeypatch.setitem(protocol.METHODS, method, protocol.Method("unknown", None))
     os.setxattr(pair.live, key, b"kept")
     with pytest.raises(AgentError, match=r"needs `skiff upgrade`|security\.note"):
         await pair.replicate()

@@ -3,6 +3,7 @@
 import hashlib
 import os
 import stat
+import subprocess
 from pathlib import Path
 
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
@@ -22,6 +23,10 @@ class StorageHost:
 
     def copies(self, volume: str) -> VolumeCopies:
         return VolumeCopies(self.store, volume)
+
+
+def copy_tree(source: Path, target: Path, *options: str) -> None:
+    subprocess.run(["cp", "--archive", *options, source, target], check=True)
 
 
 def describe_tree(root: Path) -> dict[str, tuple[object, ...]]:

@@ -14,14 +14,28 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from component_base import sparse_files
 from component_base.durability import write_private
 from component_base.safe_paths import remove_tree
-from skiff.backup.capture.scan import ENTRY_BYTES, MAX_MEMORY_BYTES, CaptureError, Entry, Scan, open_entry, walk
+from skiff.backup.capture.scan import (
+    ENTRY_BYTES,
+    MAX_MEMORY_BYTES,
+    MIN_MEMORY_BYTES,
+    CaptureError,
+    Entry,
+    Scan,
+    changed_entries,
+    memory_limit,
+    open_entry,
+    walk,
+)
 from skiff.backup.restic_output import listed_name
 
 FILES, PATHS = "files", "paths"
 _FICLONE = 0x40049409
 _CHUNK_BYTES = 4 << 20
+#: The memory for each staged file.
+_STAGED_INODE_BYTES = 1500
 #: The kubelet's default thresholds of free space, below which it evicts pods and empties the trash.
 _EVICTION_FRACTIONS = 0.15, 0.10
 
@@ -71,7 +85,7 @@ class StagedChanges:
         self.volume = volume
         self.excluded = excluded
         self.directory = directory
-        self._copied = copied
+        self.copied = copied
         self._budget = budget
         # Contents are staged by inode. The tree is built afterwards, which keeps the pause short.
         self._contents = directory / "contents"
@@ -82,7 +96,9 @@ class StagedChanges:
     def update(self, current: Scan, check_time: Callable[[], None]) -> bool:
         """Copies the changed entries that are not staged yet. Returns False if one has changed since the scan."""
         current.check_capturable()
-        needed = {_inode_key(entry): (path, entry) for path, entry in changed_entries(current, self._copied).items()}
+        needed = {inode_key(entry): (path, entry) for path, entry in changed_entries(current, self.copied).items()}
+        if len(needed) * _STAGED_INODE_BYTES > 2 * memory_limit():
+            raise CaptureError("too many of its files have changed")
         for key, staged in list(self._inodes.items()):
             if key not in needed or staged.entry != needed[key][1] or current.window.covers(needed[key][1]):
                 self._budget.remaining += self._inodes.pop(key).used_bytes
@@ -94,17 +110,21 @@ class StagedChanges:
                 is_current &= self._stage(path, entry, current.window.covers(entry), check_time)
         return is_current
 
-    def finish(self, current: Scan) -> None:
-        """Writes FILES and PATHS for the scan of the last `update`, which must have returned True."""
-        changed = changed_entries(current, self._copied)
+    def _captured_changes(self, current: Scan) -> Mapping[str, Entry]:
+        changed = changed_entries(current, self.copied)
         # The tree is written by path. A scan that raced with a writer could make that follow one of its links.
         for path, entry in changed.items():
             has_parent = stat.S_ISDIR(changed[path.rpartition("/")[0]].mode)
-            if not has_parent or self._inodes[_inode_key(entry)].info.st_mode != entry.mode:
+            if not has_parent or self._inodes[inode_key(entry)].info.st_mode != entry.mode:
                 raise CaptureError("something other than its running pods wrote to it")
+        return changed
+
+    def finish(self, current: Scan) -> None:
+        """Writes FILES and PATHS for the scan of the last `update`, which must have returned True."""
+        changed = self._captured_changes(current)
         for path, entry in changed.items():
-            target, content = self.directory / FILES / path, self._contents / _inode_key(entry)
-            staged = self._inodes[_inode_key(entry)]
+            target, content = self.directory / FILES / path, self._contents / inode_key(entry)
+            staged = self._inodes[inode_key(entry)]
             if stat.S_ISDIR(entry.mode):
                 target.mkdir()
             elif stat.S_ISLNK(entry.mode):
@@ -114,8 +134,8 @@ class StagedChanges:
             else:
                 os.mknod(target, entry.mode, staged.info.st_rdev)
         remove_tree(self._contents)
-        for path, entry in reversed(changed.items()):
-            _set_metadata(self.directory / FILES / path, self._inodes[_inode_key(entry)])
+        for path, entry in reversed(list(changed.items())):
+            _set_metadata(self.directory / FILES / path, self._inodes[inode_key(entry)])
         write_private(self.directory / PATHS, b"\0".join(sorted(map(os.fsencode, current.entries))))
         self.captured = current
 
@@ -135,9 +155,9 @@ class StagedChanges:
             if stat.S_ISLNK(entry.mode):
                 staged.link_target = os.readlink("", dir_fd=descriptor)
             elif stat.S_ISREG(entry.mode):
-                self._copy(source, self._contents / _inode_key(entry), entry.size, check_time)
+                self._copy(source, self._contents / inode_key(entry), entry, check_time)
             staged.used_bytes = available - self._budget.remaining
-            self._inodes[_inode_key(entry)] = staged
+            self._inodes[inode_key(entry)] = staged
             return Entry.from_stat(info) == entry
         finally:
             os.close(descriptor)
@@ -150,48 +170,31 @@ class StagedChanges:
                 raise
             return {}
         self._attribute_bytes += sum(len(name) + len(value) for name, value in attributes.items())
-        if self._attribute_bytes > MAX_MEMORY_BYTES:
+        if self._attribute_bytes > MIN_MEMORY_BYTES:
             raise CaptureError("its changed files have too many extended attributes")
         return attributes
 
-    def _copy(self, source: str, target: Path, size: int, check_time: Callable[[], None]) -> None:
-        """Copies `size` bytes of a file, by reflink if possible, and keeps its holes."""
+    def _copy(self, source: str, target: Path, entry: Entry, check_time: Callable[[], None]) -> None:
+        """Copies a file, by reflink if possible."""
         # O_NONBLOCK, since a paused pod cannot give up a lease; see fcntl(2).
         with open(os.open(source, os.O_RDONLY | os.O_NONBLOCK), "rb", 0) as reader, target.open("xb", 0) as writer:
             with suppress(OSError):
                 fcntl.ioctl(writer, _FICLONE, reader.fileno())
                 return
-            offset = 0
-            while offset < size:
-                try:
-                    offset = reader.seek(offset, os.SEEK_DATA)
-                    end = min(reader.seek(offset, os.SEEK_HOLE), size)
-                except OSError as error:
-                    if error.errno != errno.ENXIO:  # which means that no data follow
-                        raise
-                    break
-                self._budget.take(max(0, end - offset))
-                writer.seek(offset)
-                while offset < end:
-                    check_time()
-                    sent = os.sendfile(writer.fileno(), reader.fileno(), offset, min(end - offset, _CHUNK_BYTES))
-                    offset = offset + sent if sent else size  # truncated meanwhile
-            writer.truncate(size)
+            self._copy_data(reader.fileno(), writer.fileno(), entry, check_time)
+            writer.truncate(entry.size)
+
+    def _copy_data(self, reader: int, writer: int, entry: Entry, check_time: Callable[[], None]) -> None:
+        for offset, end in sparse_files.data_ranges(reader, 0, entry.size):
+            self._budget.take(end - offset)
+            os.lseek(writer, offset, os.SEEK_SET)
+            while offset < end:
+                check_time()
+                sent = os.sendfile(writer, reader, offset, min(end - offset, _CHUNK_BYTES))
+                offset = offset + sent if sent else end  # truncated meanwhile
 
 
-def changed_entries(current: Scan, copied: Mapping[str, Entry]) -> dict[str, Entry]:
-    """Returns the changed entries with their other hard links and their parents, parents first."""
-    entries = current.entries
-    inodes = {e.inode for path, e in entries.items() if copied.get(path) != e or current.window.covers(e)}
-    paths = {""}
-    for path in (path for path, entry in entries.items() if entry.inode in inodes):
-        while path not in paths:
-            paths.add(path)
-            path = path.rpartition("/")[0]
-    return {path: entries[path] for path in sorted(paths)}
-
-
-def _inode_key(entry: Entry) -> str:
+def inode_key(entry: Entry) -> str:
     return f"{entry.device}-{entry.inode}"
 
 

@@ -3,8 +3,9 @@
 import errno
 import os
 import stat
+import struct
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableMapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,8 +21,10 @@ SETTLE_NS = 2 * 10**9
 MAX_SCAN_SECONDS = 3600
 #: restic works by path, and the directory that it restores to needs the rest of PATH_MAX.
 MAX_PATH_BYTES = 3500
-#: The memory for the entries of one scan of a pod's volumes, which suffices for about half a million.
-MAX_MEMORY_BYTES, ENTRY_BYTES = 200 << 20, 300
+#: The memory for the entries of one scan of a pod's volumes: a million take about 300 MB.
+MAX_MEMORY_BYTES, ENTRY_BYTES = 1 << 30, 170
+#: On a small node, a scan gets only this share of the memory, but at least MIN_MEMORY_BYTES.
+MEMORY_SHARE, MIN_MEMORY_BYTES = 0.125, 200 << 20
 BLOCK_BYTES = 512
 #: An entry was removed or replaced after its directory was listed.
 VANISHED = errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ESTALE
@@ -47,6 +50,54 @@ class Entry(NamedTuple):
         return cls(info.st_mode, info.st_ino, info.st_dev, info.st_size, info.st_ctime_ns, info.st_mtime_ns // 10**9)
 
 
+_PACKED_ENTRY = struct.Struct("<HQQqqq")
+
+
+def _pack_stat(info: os.stat_result) -> bytes:
+    mtime = info.st_mtime_ns // 10**9
+    return _PACKED_ENTRY.pack(info.st_mode, info.st_ino, info.st_dev, info.st_size, info.st_ctime_ns, mtime)
+
+
+class Entries(MutableMapping[str, Entry]):
+    """Entries by path, in a quarter of the memory of tuples. Several instances can share their `packed` values."""
+
+    def __init__(self, packed: dict[str, bytes] | None = None) -> None:
+        self.packed = packed or {}
+
+    def __getitem__(self, path: str) -> Entry:
+        return tuple.__new__(Entry, _PACKED_ENTRY.unpack(self.packed[path]))
+
+    def __setitem__(self, path: str, entry: Entry) -> None:
+        self.packed[path] = _PACKED_ENTRY.pack(*entry)
+
+    def __delitem__(self, path: str) -> None:
+        del self.packed[path]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.packed)
+
+    def __len__(self) -> int:
+        return len(self.packed)
+
+    def __contains__(self, path: object) -> bool:
+        return path in self.packed
+
+    def __eq__(self, other: object) -> bool:
+        return self.packed == other.packed if isinstance(other, Entries) else super().__eq__(other)
+
+    def matches(self, path: str, info: os.stat_result) -> bool:
+        return self.packed.get(path) == _pack_stat(info)
+
+    def select(self, paths: Iterable[str]) -> "Entries":
+        return Entries({path: self.packed[path] for path in paths})
+
+
+def memory_limit() -> int:
+    """Returns the bytes that the entries of a pod's volumes may take on this node."""
+    share = int(MEMORY_SHARE * os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"))
+    return min(MAX_MEMORY_BYTES, max(MIN_MEMORY_BYTES, share))
+
+
 class RacyWindow(msgspec.Struct, frozen=True):
     """Selects the files whose content may change without a new ctime, which Git calls racily clean.
 
@@ -67,8 +118,11 @@ class Scan:
     """The metadata of a volume's files. Paths are relative, and the volume's own directory is ""."""
 
     window: RacyWindow
-    #: Parents come before their children. Incomplete if `is_too_large`.
-    entries: dict[str, Entry] = field(default_factory=dict)
+    #: Incomplete if `is_too_large`.
+    entries: Entries = field(default_factory=Entries)
+    #: If a `Tracker` keeps it current: the only paths that may differ from its copy, with all their hard links.
+    suspects: set[str] | None = None
+    max_memory_bytes: int = field(default_factory=memory_limit)
     is_too_large: bool = False
     memory_bytes: int = 0
     has_long_paths: bool = False
@@ -80,6 +134,23 @@ class Scan:
     read_bytes: int = 0
     #: A hash of all entries, in any order. Comparable only within this process.
     digest: int = 0
+
+    def add(self, path: str, info: os.stat_result, earlier: bytes | None = None) -> None:
+        """Adds an entry, which shares the memory of an equal `earlier` one. The totals of bytes stay as they are."""
+        packed = _pack_stat(info)
+        self.digest += hash((path, packed))
+        self.has_long_paths |= _is_too_long(path)
+        memory = self.memory_bytes + ENTRY_BYTES + sys.getsizeof(path)
+        self.is_too_large |= memory > self.max_memory_bytes
+        if not self.is_too_large:
+            self.entries.packed[sys.intern(path)] = earlier if earlier == packed else packed
+            self.memory_bytes = memory
+
+    def remove(self, path: str) -> Entry | None:
+        if entry := self.entries.get(path):
+            self.digest -= hash((path, self.entries.packed.pop(path)))
+            self.memory_bytes -= ENTRY_BYTES + sys.getsizeof(path)
+        return entry
 
     def check_capturable(self) -> None:
         """Raises CaptureError unless `entries` is complete."""
@@ -97,6 +168,12 @@ def filesystem_time_ns(directory: Path) -> int:
         os.utime(directory)
         return directory.stat().st_ctime_ns
     return int(SystemClock().now() * 1e9)  # a read-only filesystem
+
+
+def racy_window(volume: Path, mapped_inodes: frozenset[int]) -> RacyWindow:
+    """Returns the window for a scan that begins now."""
+    now = filesystem_time_ns(volume.parent)
+    return RacyWindow(now - SETTLE_NS, now + MAX_SCAN_SECONDS * 10**9, mapped_inodes)
 
 
 def time_limit(seconds: float, message: str) -> Callable[[], None]:
@@ -117,42 +194,55 @@ def scan(
     check_time: Callable[[], None] = lambda: None,
     others: Iterable[Scan] = (),
     excluded: Collection[str] = (),
+    earlier: Mapping[str, Entry] | None = None,
 ) -> Scan:
     """Reads the metadata of everything in a volume, in the memory that the `others` leave.
 
-    See `walk` for `excluded`. Raises CaptureError, OSError.
+    See `walk` for `excluded`. Entries that equal `earlier` ones share their memory. Raises CaptureError, OSError.
     """
-    now = filesystem_time_ns(volume.parent)
-    result = Scan(RacyWindow(now - SETTLE_NS, now + MAX_SCAN_SECONDS * 10**9, mapped_inodes))
-    memory = used = sum(other.memory_bytes for other in others)
+    window = racy_window(volume, mapped_inodes)
+    result = Scan(window, max_memory_bytes=memory_limit() - sum(other.memory_bytes for other in others))
+    shared = earlier.packed if isinstance(earlier, Entries) else {}
     for path, info in walk(volume, excluded):
         check_time()
         if not path and not stat.S_ISDIR(info.st_mode):  # as when a pool has just imported its files
             raise CaptureError("it was replaced while it was read; try again")
-        entry = Entry.from_stat(info)
-        result.digest += hash((path, entry))
-        result.allocated_bytes += info.st_blocks * BLOCK_BYTES // max(1, info.st_nlink)
-        result.apparent_bytes += info.st_size // max(1, info.st_nlink)
+        result.add(path, info, shared.get(path))
+        result.allocated_bytes += info.st_blocks * BLOCK_BYTES // (info.st_nlink or 1)
+        result.apparent_bytes += info.st_size // (info.st_nlink or 1)
         result.read_bytes += info.st_size
-        result.has_racy_files |= result.window.covers(entry)
-        result.has_long_paths |= _is_too_long(path)
-        memory += ENTRY_BYTES + sys.getsizeof(path)
-        if memory <= MAX_MEMORY_BYTES:
-            result.entries[path] = entry
-            result.memory_bytes = memory - used
-    result.is_too_large = memory > MAX_MEMORY_BYTES
+        if info.st_ctime_ns >= window.since_ns or info.st_ino in mapped_inodes:
+            result.has_racy_files |= window.covers(Entry.from_stat(info))
     return result
 
 
-def walk(volume: Path, excluded: Collection[str] = ()) -> Iterator[tuple[str, os.stat_result]]:
+def changed_entries(current: Scan, copied: Mapping[str, Entry]) -> Entries:
+    """Returns the changed entries with their other hard links and their parents, parents first."""
+    entries = current.entries if current.suspects is None else current.entries.select(current.suspects)
+    inodes = {e.inode for path, e in entries.items() if copied.get(path) != e or current.window.covers(e)}
+    paths = {""}
+    for path in (path for path, entry in entries.items() if entry.inode in inodes) if inodes else ():
+        while path not in paths:
+            paths.add(path)
+            path = path.rpartition("/")[0]
+    return current.entries.select(sorted(paths))
+
+
+def is_entered(directory: str, excluded: Collection[str]) -> bool:
+    """Returns whether `walk` yields the contents of a directory that it has reached."""
+    return not directory or not (_is_too_long(directory) or directory in excluded)
+
+
+def walk(volume: Path, excluded: Collection[str] = (), below: str = "") -> Iterator[tuple[str, os.stat_result]]:
     """Yields a volume's entries, parents first, without following links. Raises CaptureError, OSError.
 
     Leaves out sockets, as restic does, and the contents of directories whose paths are `excluded` or
-    exceed MAX_PATH_BYTES.
+    exceed MAX_PATH_BYTES. With `below`, yields only the contents of that directory.
     """
     check_time = time_limit(MAX_SCAN_SECONDS, "listing its files takes more than an hour")
-    yield "", volume.lstat()
-    pending = [("", [""])]
+    if not below:
+        yield "", volume.lstat()
+    pending = [("", [below])] if is_entered(below, excluded) else []
     while pending:
         parent, names = pending[-1]
         if not names:
@@ -164,7 +254,7 @@ def walk(volume: Path, excluded: Collection[str] = ()) -> Iterator[tuple[str, os
         pending.append((prefix, subdirectories))
         check_time()
         for name, info in _list_directory(volume, directory):
-            if stat.S_ISDIR(info.st_mode) and not _is_too_long(prefix + name) and prefix + name not in excluded:
+            if stat.S_ISDIR(info.st_mode) and is_entered(prefix + name, excluded):
                 subdirectories.append(name)
             if not stat.S_ISSOCK(info.st_mode):
                 yield prefix + name, info

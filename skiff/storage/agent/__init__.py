@@ -1,5 +1,5 @@
 """A node's part of backups and transfers: one process for each connection of a coordinator, which it obeys.
 
-The public methods of `NodeBackups`, `NodeVolumes`, `Sender` and `Receiver` are the remote calls.
-They raise CommandError, CaptureError or OSError. File lists and rsync's stream come from another node, and are hostile.
+The public methods of `NodeBackups`, `NodeVolumes`, `DeltaSender` and `DeltaReceiver` are the remote calls.
+They raise CommandError, CaptureError or OSError. File lists and streams come from another node, and are hostile.
 """

@@ -17,19 +17,20 @@ from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.agent.connection import Connection, printable
-from skiff.storage.agent.receiver import Receiver
-from skiff.storage.agent.sender import Sender
+from skiff.storage.agent.delta_receiver import DeltaReceiver
+from skiff.storage.agent.delta_sender import DeltaSender
 from skiff.storage.agent.volumes import NodeVolumes, Session
 from skiff.storage.protocol import METHODS, UNKNOWN_METHOD, Call, Result
 
 
 def bind_methods(session: Session) -> dict[str, Callable[..., object]]:
     """Creates the services of a session, and returns their methods by wire name."""
-    services = NodeBackups(session), NodeVolumes(session), Sender(session), Receiver(session)
+    services = NodeBackups(session), NodeVolumes(session), DeltaSender(session), DeltaReceiver(session)
     return {
         METHODS[function].wire_name: getattr(service, name)
         for service in services
-        for name, function in vars(type(service)).items()
+        for base in type(service).__mro__
+        for name, function in vars(base).items()
         if callable(function) and function in METHODS
     }
 

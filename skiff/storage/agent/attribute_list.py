@@ -10,8 +10,8 @@ from typing import Annotated
 import msgspec
 
 from component_base import xattrs
-from skiff.backup.capture.scan import ENTRY_BYTES, MAX_MEMORY_BYTES, CaptureError
-from skiff.storage.agent.file_list import MAX_FILES
+from skiff.backup.capture.scan import CaptureError
+from skiff.storage.agent.file_list import ENTRY_BYTES, MAX_FILES, MAX_LIST_BYTES
 from skiff.storage.protocol import MAX_MESSAGE_BYTES
 
 #: By path: the file's type as in st_mode, and its attributes as MessagePack, which are decoded one file at a time.
@@ -27,7 +27,7 @@ def encode(tree: Path, paths: Iterable[str] | None) -> bytes | None:
             name, encoded = os.fsencode(path), msgspec.msgpack.encode(attributes)
             files[name] = stat.S_IFMT(mode), encoded
             size += ENTRY_BYTES + len(name) + len(encoded)
-            if size > MAX_MEMORY_BYTES:
+            if size > MAX_LIST_BYTES:
                 return None
     compressed = zlib.compress(msgspec.msgpack.encode(files), 1)
     return compressed if len(compressed) < MAX_MESSAGE_BYTES // 2 else None
@@ -40,7 +40,7 @@ def apply(tree: Path, encoded: bytes, may_have_vanished: bool) -> dict[str, str]
     """
     gaps = {}
     try:
-        files = msgspec.msgpack.decode(zlib.decompressobj().decompress(encoded, MAX_MEMORY_BYTES), type=_Files)
+        files = msgspec.msgpack.decode(zlib.decompressobj().decompress(encoded, MAX_LIST_BYTES), type=_Files)
         for path, _ in xattrs.list_paths(tree):
             desired, listed = {}, files.get(os.fsencode(path))
             if listed and listed[0] == stat.S_IFMT((tree / path).lstat().st_mode):

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import msgspec
 
-from skiff.backup.capture.scan import ENTRY_BYTES, MAX_MEMORY_BYTES, CaptureError, Scan
+from skiff.backup.capture.scan import CaptureError, Scan
 
 
 class ListedFile(msgspec.Struct, array_like=True, gc=False):
@@ -38,7 +38,9 @@ class Round(msgspec.Struct, frozen=True):
     is_final: bool
 
 
-MAX_FILES = MAX_MEMORY_BYTES // ENTRY_BYTES
+#: Earlier versions accept no more.
+MAX_LIST_BYTES, ENTRY_BYTES = 200 << 20, 300
+MAX_FILES = MAX_LIST_BYTES // ENTRY_BYTES
 
 
 def encode(current: Scan, changed: Collection[str]) -> bytes:
@@ -52,7 +54,7 @@ def encode(current: Scan, changed: Collection[str]) -> bytes:
 def decode(encoded: bytes) -> list[ListedFile]:
     """Raises CaptureError. The paths may be forged, so they must only be compared."""
     try:
-        content = zlib.decompressobj().decompress(encoded, MAX_MEMORY_BYTES)
+        content = zlib.decompressobj().decompress(encoded, MAX_LIST_BYTES)
         return msgspec.msgpack.decode(content, type=Annotated[list[ListedFile], msgspec.Meta(max_length=MAX_FILES)])
     except (zlib.error, msgspec.MsgspecError, RecursionError) as error:
         raise CaptureError("the other node has sent a malformed list of files") from error

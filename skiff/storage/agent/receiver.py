@@ -1,22 +1,25 @@
 """The destination of a transfer. It builds a new copy beside the last complete one, which it never writes to.
 
 The new copy starts as hard links to the old one. Each round's files arrive in a directory of their own, and then
-replace their namesakes.
+replace their namesakes. That is how rsync's transfers work; see `sender.py` for when they are used.
 """
 
 import os
 import stat
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 
 from component_base import xattrs
 from component_base.durability import rename, sync_filesystem, write_private
+from component_base.safe_paths import disk_usage
 from contracts.volume_records import REPLICA, Copy, CopyName
 from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord
+from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, volume_data
 from skiff.backup.capture.changes import FILES, PATHS, merge
-from skiff.backup.capture.scan import CaptureError, walk
+from skiff.backup.capture.scan import ENTRY_BYTES, CaptureError, memory_limit, walk
 from skiff.backup.catalog import VolumeBackup
 from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.restic import RepositoryAccess, Restic
@@ -25,7 +28,7 @@ from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 from skiff.storage.agent import attribute_list, file_list, rsync
 from skiff.storage.agent.connection import printable
-from skiff.storage.agent.file_list import MAX_FILES, Round
+from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.volumes import Session
 from skiff.storage.protocol import rpc
 
@@ -58,7 +61,11 @@ class Receiver:
             return base.name, any(entries)
 
     @rpc("Receiver.check_space", timeout=60)
-    def check_space(self, size: int = 0) -> None:
+    def check_space(self, size: int = 0, volumes: Sequence[str] = ()) -> None:
+        """Fails unless `size` bytes fit. What interrupted transfers have left of the `volumes` counts towards them."""
+        if size and size > self._session.spare_bytes():
+            store = self._session.store
+            size = max(0, size - sum(disk_usage(VolumeCopies(store, volume).partial)[0] for volume in volumes))
         if size > (spare := self._session.spare_bytes()):
             needed = f", but {size / 1e6:.0f} MB are needed" if size else ""
             raise CommandError(
@@ -135,7 +142,8 @@ class Receiver:
         session, tree = self._session, self._current(volume)
         session.reserve({volume: claim})
         draft, before = session.drafts[volume], self._imported.get(volume, {})
-        inodes = self._imported[volume] = {path: info.st_ino for path, info in islice(walk(tree), MAX_FILES)}
+        listed = islice(walk(tree), memory_limit() // ENTRY_BYTES)
+        inodes = self._imported[volume] = {path: info.st_ino for path, info in listed}
         # Size and mtime may be unchanged, but a round creates each changed file before it removes the old one.
         for path, info in walk(draft.root):
             if not stat.S_ISDIR(info.st_mode) and (path not in before or before[path] != inodes.get(path)):
@@ -170,12 +178,9 @@ class Receiver:
         changed = [volume for volume in names if self._current(volume).name == volume]
         if changed:
             sync_filesystem(self._session.store.copies)
-        for volume in sorted(names, key=lambda volume: volume not in changed):
-            copies = self._session.lock(volume)
-            if names[volume].kind != REPLICA and names[volume] in copies.copies():  # of a restore that failed later
-                copies.remove(names[volume])
-            copies.mark_gaps(names[volume], self.describe_gaps(volume))
-            rename(self._current(volume), copies.path(names[volume]))
+        for volume in changed:
+            self._rename(volume, names[volume])
+        self._rename_replicas({volume: name for volume, name in names.items() if volume not in changed})
         for volume, name in names.items():
             copies = self._session.lock(volume)
             complete = [replica for replica in copies.replicas() if not copies.gaps(replica)]
@@ -183,6 +188,18 @@ class Receiver:
             for earlier in copies.replicas() if name.kind == REPLICA else ():
                 if earlier not in kept:
                     copies.remove(earlier)
+
+    def _rename_replicas(self, names: dict[str, Copy]) -> None:
+        """Makes the replicas that have not been copied the new ones."""
+        for volume, name in names.items():
+            self._rename(volume, name)
+
+    def _rename(self, volume: str, name: Copy) -> None:
+        copies = self._session.lock(volume)
+        if name.kind != REPLICA and name in copies.copies():  # of a restore that failed later
+            copies.remove(name)
+        copies.mark_gaps(name, self.describe_gaps(volume))
+        rename(self._current(volume), copies.path(name))
 
     def _current(self, volume: str) -> Path:
         tree = self._session.lock(volume).work / volume

@@ -1,6 +1,7 @@
 """The source of a transfer. It knows which files the other node has, and sends the rest in rounds.
 
 rsync would trust size and mtime. The choice is made here instead, by `skiff.backup.capture.scan`.
+rsync serves restores, nodes of earlier versions and volumes that are too large to list; `DeltaSender` all others.
 """
 
 import os
@@ -21,8 +22,8 @@ from contracts.volume_records import Copy, how_to_choose
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import inventory, pause_policy
 from skiff.backup.capture import pause
-from skiff.backup.capture.changes import FILES, SpaceBudget, StagedChanges, changed_entries
-from skiff.backup.capture.scan import CaptureError, Entry, Scan, scan
+from skiff.backup.capture.changes import FILES, SpaceBudget, StagedChanges
+from skiff.backup.capture.scan import CaptureError, Entry, Scan, changed_entries, scan
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.host import storage_checks
@@ -61,17 +62,21 @@ class _Outgoing:
     def is_unchanged(self) -> bool:
         return not (self.scan.is_too_large or self.scan.has_racy_files) and self.scan.entries == self.copied
 
-    def plan(self, tree: Path, is_final: bool) -> Round:
-        self.tree = tree
+    def check(self) -> None:
+        """Fails if what the scan has found must not be sent."""
         if self.scan.has_long_paths:
             raise CaptureError("it has directories that are nested too deeply to be copied")
         if self.had_files and len(self.scan.entries) == 1 and not self.scan.is_too_large:
             raise CommandError(f"{self.copies.live} is empty, unlike its replica; if that is right, put a file in it")
         self.had_files = False  # from now on the source is known to be there, and its application may empty it
+
+    def plan(self, tree: Path, is_final: bool) -> Round:
+        self.tree = tree
+        self.check()
         if self.scan.is_too_large:
             self.round = Round(None, True, 0 if is_final else self.scan.allocated_bytes, is_final)
         else:
-            changed = {} if self.is_unchanged else changed_entries(self.scan, self.copied)
+            changed: Mapping[str, Entry] = {} if self.is_unchanged else changed_entries(self.scan, self.copied)
             size = min(self.scan.allocated_bytes, sum(entry.size for entry in changed.values()))
             self.round = Round(file_list.encode(self.scan, changed), bool(changed), size, is_final)
         return self.round
@@ -81,6 +86,8 @@ class _Outgoing:
 class Sender:
     _session: Session
     _volumes: dict[str, _Outgoing] = field(default_factory=dict)
+    _pause_seconds: float = 0.0
+    _snapshot_error: str = ""
 
     @rpc("Sender.size")
     def size(self, volumes: list[str]) -> int:
@@ -177,7 +184,8 @@ class Sender:
         """Fails if something has used the volumes since the last round began."""
         mapped = pause.mapped_by_any_process()
         for name, volume in self._volumes.items():
-            if scan(volume.root, mapped).digest != volume.scan.digest or self._session.is_mounted(name):
+            current = scan(volume.root, mapped, earlier=volume.scan.entries)
+            if current.digest != volume.scan.digest or self._session.is_mounted(name):
                 raise CaptureError(f"something other than its pods writes to {volume.copies.live}")
 
     @rpc("Sender.remember")
@@ -216,7 +224,9 @@ class Sender:
             roots, seconds = self._session.cleanup.enter_context(self._session.pool.snapshot_files(list(self._volumes)))
         except OSError as error:
             self._session.connection.report(f"going on without a snapshot: {error}")
+            self._snapshot_error = str(error)
             return {}
+        self._pause_seconds = seconds
         self._session.connection.report(f"took a snapshot; writes waited for {seconds:.3f}s")
         return roots
 
@@ -227,6 +237,7 @@ class Sender:
             root = snapshots[name] if snapshots else volume.root
             # A file that was mapped during the scan of another volume may no longer count as just written.
             volume.scan = scan(root, pause.mapped_by_any_process(), others=scans)
+            volume.scan.is_too_large |= len(volume.scan.entries) > file_list.MAX_FILES
             scans.append(volume.scan)
             if root != volume.copies.live:  # each mount of an image or its snapshot may have another loop device
                 device = volume.scan.entries[""].device

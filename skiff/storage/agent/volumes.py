@@ -97,6 +97,7 @@ class Session:
             with ExitStack() as attempt:
                 if attempt.enter_context(copies.lock("transfer", wait=False)):
                     file_move_journal.remove(copies.work)
+                    copies.recover()
                     copies.work.mkdir()
                     attempt.callback(remove_tree, copies.work)
                     self.cleanup.push(attempt.pop_all())

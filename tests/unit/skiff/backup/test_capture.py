@@ -47,7 +47,9 @@ def writers(before: Callable[[], object] = list, after: Callable[[], object] = l
         yield NONE
         after()
 
-    return Mock(pod_uids=["uid"], mapped_inodes=lambda: NONE, paused=Mock(side_effect=paused))
+    return Mock(
+        pod_uids=["uid"], mapped_inodes=lambda: NONE, open_inodes=lambda *_: NONE, paused=Mock(side_effect=paused)
+    )
 
 
 def mutate(volume: Path, rng: random.Random) -> None:
@@ -142,9 +144,9 @@ def test_the_last_volume_of_a_group_is_checked_too(volume: Path, fault: str) -> 
         return fault != "vanished"
 
     volume.with_name("idle").mkdir()
-    last = Mock(volume=volume, update=update)
+    last = Mock(volume=volume, update=update, copied={}, excluded=())
     with pytest.raises(CaptureError, match="other than its running pods") if fault else nullcontext():
-        pause.capture([Mock(volume=volume.with_name("idle")), last], lambda: (writers(), 60))
+        pause.capture([Mock(volume=volume.with_name("idle"), copied={}, excluded=()), last], lambda: (writers(), 60))
     assert last.finish.called == (not fault)
 
 

@@ -179,14 +179,16 @@ class BackupRun:
                 self.problems += hooks.run_backup_hooks(hooks.POST, hook_pods, config, layout, self._progress)
         for warning in self.warnings:
             self._progress(f"warning: {warning}")
-        for name, reason in uploader.full_reads.items():
+        events = [(name, "BackupScannedAllFiles", f"In a backup, {text}") for name, text in uploader.full_scans.items()]
+        for name, cause in uploader.full_reads.items():
+            events.append((name, "BackupReadAllFiles", f"The backup read all files again: {cause}"))
+        for name, reason, message in events:
             if "/" in claims[name]:  # otherwise its PVC is unknown
-                self._record_full_read(claims[name], reason)
+                self._record_event(claims[name], reason, message)
         return stored
 
-    def _record_full_read(self, claim: str, reason: str) -> None:
-        message = f"The backup read all files again: {reason}"
-        request = partial(inventory.warn_about_claim, self._config.node_name, claim, "BackupReadAllFiles", message)
+    def _record_event(self, claim: str, reason: str, message: str) -> None:
+        request = partial(inventory.warn_about_claim, self._config.node_name, claim, reason, message)
         with suppress(CommandError):  # the backup is complete without it
             inventory.call_api(self._config, self._layout, request)
 

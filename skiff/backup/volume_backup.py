@@ -68,6 +68,8 @@ class VolumeUploader:
     warnings: list[str] = field(default_factory=list)
     #: By volume, why its unchanged files were read too.
     full_reads: dict[str, str] = field(default_factory=dict)
+    #: By volume, why its pause was longer than its changes needed.
+    full_scans: dict[str, str] = field(default_factory=dict)
     #: The limits of the current namespace.
     _started: float = 0.0
     _deadline: float = 0.0
@@ -237,7 +239,11 @@ class VolumeUploader:
             pods = self._writing_pods(names)  # some may have started during the upload
             return self._writers(pods), pause_policy.max_pause(pods)
 
-        seconds = pause.capture(group, find_writers)
+        def note_fallback(changes: StagedChanges, reason: str) -> None:
+            self.full_scans[changes.volume.name] = reason
+            self.report(f"{self._title([changes.volume.name])}: {reason}")
+
+        seconds = pause.capture(group, find_writers, note_fallback)
         if seconds:
             self.report(f"paused the pods of {self._title(names)} for {seconds:.3f}s")
         stored = {}

@@ -127,12 +127,13 @@ class StagedChanges:
             staged = self._inodes[inode_key(entry)]
             if stat.S_ISDIR(entry.mode):
                 target.mkdir()
-            elif stat.S_ISLNK(entry.mode):
-                target.symlink_to(staged.link_target)
-            elif stat.S_ISREG(entry.mode):
-                os.link(content, target)
-            else:
-                os.mknod(target, entry.mode, staged.info.st_rdev)
+                continue
+            if not stat.S_ISREG(entry.mode) and not os.path.lexists(content):
+                if stat.S_ISLNK(entry.mode):
+                    content.symlink_to(staged.link_target)
+                else:
+                    os.mknod(content, entry.mode, staged.info.st_rdev)
+            os.link(content, target, follow_symlinks=False)
         remove_tree(self._contents)
         for path, entry in reversed(list(changed.items())):
             _set_metadata(self.directory / FILES / path, self._inodes[inode_key(entry)])

@@ -13,7 +13,9 @@ import pytest
 from component_base import fanotify
 from skiff.backup.capture import changes, pause, scan, tracker
 from skiff.backup.capture.changes import FILES, SpaceBudget, StagedChanges
+from skiff.storage import copying
 from skiff.storage.agent import outgoing_delta
+from skiff.storage.agent.delta_sender import DeltaSender
 from tests.support.file_operations import RandomApplication, overwrite
 from tests.support.local_transfers import SETTLE_SECONDS, LocalTransfers
 from tests.support.loop_disks import LoopDisk
@@ -21,6 +23,8 @@ from tests.support.storage_agents import copy_tree, describe_tree
 
 pytestmark = pytest.mark.root
 SEEDS = range(int(os.environ.get("REPLICA_SEEDS", "4")))
+#: Files change after their scan, and after they were announced.
+RACING_CALLS = DeltaSender.plan_delta, DeltaSender.send_blocks
 
 
 @pytest.fixture
@@ -50,9 +54,11 @@ def write_around_pauses(site: LocalTransfers, application: RandomApplication) ->
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_a_replica(site: LocalTransfers, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(outgoing_delta, "MAX_ITEMS", (4, 1000)[seed % 2])
+    monkeypatch.setattr(copying, "MIN_ROUND_SECONDS", 0)
+    monkeypatch.setattr(copying, "MAX_LIVE_ROUNDS", 2 if seed % 4 in (0, 3) else 1)
     with closing(RandomApplication(site.live, seed)) as application:
         states = write_around_pauses(site, application)
-        site.before_call = lambda _: application.run(seed % 3)
+        site.before_call = lambda method: application.run(seed % 3 if method in RACING_CALLS else 0)
         for cycle in range(5):
             application.run(10 if cycle else 60)
             await asyncio.sleep(2 * SETTLE_SECONDS)
@@ -102,7 +108,6 @@ def test_a_backup(site: LocalTransfers, seed: int) -> None:
 def test_a_pause_scans_only_if_notifications_fail(
     site: LocalTransfers, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
-    monkeypatch.setattr(pause, "MIN_REPORTED_ENTRIES", 0)
     monkeypatch.setattr(tracker, "scan", scans := Mock(wraps=scan.scan))
     if fault == "too many files change":
         monkeypatch.setattr(fanotify, "MAX_CHANGES", 0)

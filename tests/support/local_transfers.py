@@ -67,6 +67,7 @@ class LocalTransfers:
             self.source.copies(volume).live.mkdir()
         monkeypatch.setattr(scan, "SETTLE_NS", int(SETTLE_SECONDS * 1e9))
         monkeypatch.setattr(pause, "mapped_by_any_process", self.pods.mapped_inodes)
+        monkeypatch.setattr(pause, "MIN_WATCHED_ENTRIES", 0)
         monkeypatch.setattr(Sender, "_find_writers", self.pods.find)
         monkeypatch.setattr(delta_receiver, "_start_writer", _unconfined_writer)
         for check in ("record_mounts", "check_mounts", "check_volumes"):

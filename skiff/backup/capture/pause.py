@@ -22,8 +22,8 @@ MAX_STAGING_SECONDS = 600.0
 #: Pods are only paused if the prediction is at most this share of their limit.
 PREDICTED_SHARE = 0.8
 KUBELET_TIMEOUT_SECONDS = 30.0
-#: With fewer entries, a scan within the pause is too short to be reported.
-MIN_REPORTED_ENTRIES = 5000
+#: With fewer entries, two scans are short, and often shorter than listing a database's open files.
+MIN_WATCHED_ENTRIES = 5000
 #: Shared memory, whose inode numbers would be mistaken for those of a volume's files.
 _NOT_FILES = b"/SYSV", b"/memfd:", b"/dev/zero", b"/[aio]", b"[anon_shmem:"
 
@@ -113,7 +113,7 @@ def opened_by(pids: Sequence[int], check_time: Callable[[], None]) -> frozenset[
     """Returns the inodes that processes can write without a notification, also after mprotect(2)."""
     inodes = set(_mapped_by(pids, only_writable=False))
     for pid in pids:
-        with suppress(FileNotFoundError, ProcessLookupError):
+        with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # the last for a zombie
             for number in os.listdir(f"/proc/{pid}/fd"):
                 check_time()
                 with (
@@ -137,6 +137,18 @@ def _refresh(
     return scans
 
 
+def _begin_tracking(trackers: Sequence[Tracker]) -> None:
+    """Makes the first scans, whose time says nothing about the pause."""
+    watching = [tracker for tracker in trackers if tracker.is_watching]
+    for tracker, first in zip(watching, _refresh(watching, frozenset(), frozenset(), lambda: None), strict=True):
+        if len(first.entries) < MIN_WATCHED_ENTRIES:
+            tracker.close()
+
+
+def _open_inodes(trackers: Sequence[Tracker], writers: Writers, check_time: Callable[[], None]) -> frozenset[int]:
+    return writers.open_inodes(check_time) if any(tracker.is_watching for tracker in trackers) else frozenset()
+
+
 def capture(
     group: Sequence[StagedChanges],
     find_writers: Callable[[], tuple[Writers, float]],
@@ -150,8 +162,7 @@ def capture(
     """
     with ExitStack() as stack:
         trackers = [stack.enter_context(closing(Tracker(c.volume, c.copied, c.excluded))) for c in group]
-        # The first scan says nothing about the pause.
-        _refresh([tracker for tracker in trackers if tracker.is_watching], frozenset(), frozenset(), lambda: None)
+        _begin_tracking(trackers)
         writers, max_pause = _stage_while_running(group, trackers, find_writers)
         scans, seconds = _stage_while_paused(group, trackers, writers, max_pause)
         if any(tracker.has_missed_changes(writers.open_inodes) for tracker in trackers):
@@ -160,7 +171,7 @@ def capture(
             writers, max_pause = _stage_while_running(group, trackers, find_writers)
             scans, seconds = _stage_while_paused(group, trackers, writers, max_pause)
         for changes, tracker, current in zip(group, trackers, scans, strict=True):
-            if tracker.fallback and seconds and len(current.entries) >= MIN_REPORTED_ENTRIES:
+            if tracker.fallback and seconds and len(current.entries) >= MIN_WATCHED_ENTRIES:
                 on_fallback(changes, f"all its files were scanned during the pause, since {tracker.fallback}")
     for changes, current in zip(group, scans, strict=True):
         changes.finish(current)
@@ -177,7 +188,7 @@ def _stage_while_running(
         writers, max_pause = find_writers()
         mapped = writers.mapped_inodes()
         started = clock.monotonic()
-        scans = _refresh(trackers, mapped, writers.open_inodes(check_time), check_time)
+        scans = _refresh(trackers, mapped, _open_inodes(trackers, writers, check_time), check_time)
         scan_seconds = clock.monotonic() - started
         for changes, current in zip(group, scans, strict=True):
             changes.update(current, check_time)
@@ -197,7 +208,7 @@ def _stage_while_paused(
         check_time = time_limit(max_pause, f"its changes could not be copied within the pause of {max_pause:g}s")
     started = clock.monotonic()
     with writers.paused(max_pause) as mapped:
-        opened = writers.open_inodes(check_time)
+        opened = _open_inodes(trackers, writers, check_time)
         scans = _refresh(trackers, mapped, opened, check_time)
         captured = [(current.digest, current.window) for current in scans]
         is_current = all(changes.update(current, check_time) for changes, current in zip(group, scans, strict=True))

@@ -122,7 +122,11 @@ def test_staging_crosses_no_eviction_threshold(monkeypatch: pytest.MonkeyPatch, 
     assert SpaceBudget(Path()).remaining == budget
 
 
-def test_a_writer_that_is_not_paused_is_noticed(volume: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("min_watched", [0, 5000])
+def test_a_writer_that_is_not_paused_is_noticed(
+    volume: Path, monkeypatch: pytest.MonkeyPatch, min_watched: int
+) -> None:
+    monkeypatch.setattr(pause, "MIN_WATCHED_ENTRIES", min_watched)
     staged = begin(volume)
     update = staged.update
 

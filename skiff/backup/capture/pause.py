@@ -1,6 +1,7 @@
 """Pauses the pods that write to a group of volumes, just long enough to stage the last changes."""
 
 import os
+import stat
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -100,17 +101,57 @@ def _mapped_by(pids: Iterable[int], *tolerated: type[OSError], only_writable: bo
     A file that is shown as deleted counts, since it may have another hard link.
     """
     inodes: set[int] = set()
-    for pid in pids:
+    for pid in map(_running_thread, pids):
+        protected = set()
         with suppress(FileNotFoundError, ProcessLookupError, *tolerated), open(f"/proc/{pid}/maps", "rb") as maps:
             for fields in (line.split(maxsplit=5) for line in maps if b"s " in line):
-                is_selected = fields[1].endswith(b"s") and (b"w" in fields[1] or not only_writable)
-                if is_selected and not fields[-1].startswith(_NOT_FILES):
+                if not fields[1].endswith(b"s") or fields[-1].startswith(_NOT_FILES):
+                    continue
+                if b"w" in fields[1] or not only_writable:
                     inodes.add(int(fields[4]))
+                elif _can_become_writable(pid, fields[0]):
+                    protected.add(int(fields[4]))
+            if protected - inodes:
+                # After mprotect(2), a write to a page that is still dirty causes no fault, and so no new ctime.
+                inodes |= protected & _with_dirty_pages(pid)
     return frozenset(inodes)
+
+
+def _running_thread(pid: int) -> int:
+    """Returns the ID under which /proc has a process's files and mappings, also after its main thread has exited."""
+    with suppress(OSError):
+        try:
+            os.readlink(f"/proc/{pid}/exe")
+        except FileNotFoundError:
+            threads = map(int, os.listdir(f"/proc/{pid}/task"))
+            return next((thread for thread in threads if thread != pid), pid)
+    return pid
+
+
+def _can_become_writable(pid: int, addresses: bytes) -> bool:
+    """Returns False if a mapping's file was opened only for reading; see proc_pid_map_files(5)."""
+    start, end = (int(address, 16) for address in addresses.split(b"-"))
+    try:
+        return bool(os.lstat(f"/proc/{pid}/map_files/{start:x}-{end:x}").st_mode & stat.S_IWUSR)
+    except OSError:
+        return True
+
+
+def _with_dirty_pages(pid: int) -> set[int]:
+    """Returns the inodes of which a process maps dirty pages. This walks its page tables; see proc_pid_smaps(5)."""
+    inodes, inode = set(), 0
+    with open(f"/proc/{pid}/smaps", "rb") as smaps:
+        for fields in map(bytes.split, smaps):
+            if not fields[0].endswith(b":"):
+                inode = int(fields[4])
+            elif fields[0] in (b"Shared_Dirty:", b"Private_Dirty:") and int(fields[1]):
+                inodes.add(inode)
+    return inodes
 
 
 def opened_by(pids: Sequence[int], check_time: Callable[[], None]) -> frozenset[int]:
     """Returns the inodes that processes can write without a notification, also after mprotect(2)."""
+    pids = list(map(_running_thread, pids))
     inodes = set(_mapped_by(pids, only_writable=False))
     for pid in pids:
         with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # the last for a zombie

@@ -2,7 +2,7 @@
 
     .skiff-copies/pvc-UID/update/header           the old and the new name of the replica, and the ID of the commit
     .skiff-copies/pvc-UID/update/plan, data, kept the redo log; see `tree_updates.py`
-    .skiff-copies/pvc-UID/update/reserve          the space that applying it may need
+    .skiff-copies/pvc-UID/update/reserve/         the space and the inodes that applying it may need
     .skiff-copies/pvc-UID/update/tree             the replica while it is written, which must not pass for a whole one
     .skiff-copies/commit.ID                       exists once the logs of all volumes are durable
 
@@ -42,10 +42,13 @@ class Journal:
         self._header, self._plan = self.directory / "header", self.directory / "plan"
         self._reserve, self._tree = self.directory / "reserve", self.directory / "tree"
 
-    def prepare(self, plan: Plan, reserved_bytes: int) -> None:
+    def prepare(self, plan: Plan, reserved_bytes: int, reserved_inodes: int) -> None:
         """Completes the log, whose `data` and `kept` are in place. Needs the transfer lock."""
         write_private(self._plan, msgspec.msgpack.encode(plan))
-        with self._reserve.open("xb") as file:
+        self._reserve.mkdir()
+        for number in range(reserved_inodes):
+            (self._reserve / str(number)).touch()
+        with (self._reserve / "space").open("xb") as file:
             os.posix_fallocate(file.fileno(), 0, reserved_bytes)
 
     @staticmethod
@@ -97,7 +100,7 @@ class Journal:
 
     def _apply_with_reserve(self, header: Header) -> None:
         """The reserve is released only now, so that whatever has filled the disk has little time to take it."""
-        self._reserve.unlink(missing_ok=True)
+        remove_tree(self._reserve)
         sync_filesystem(self._copies)  # a filesystem's journal releases the blocks only with its commit
         try:
             self._apply(header)

@@ -14,11 +14,11 @@ LOG_FLUSH = 1
 
 
 class LoopDisk:
-    def __init__(self, path: Path, filesystem: str = "ext4", megabytes: int = 320) -> None:
+    def __init__(self, path: Path, filesystem: str = "ext4", megabytes: int = 320, inodes: int = 0) -> None:
         self.path, self._image = path, path.with_suffix(".img")
         self._image.touch()
         os.truncate(self._image, megabytes << 20)
-        options = ["-I256", "-b4096", "-m0"] if filesystem == "ext4" else []
+        options = ["-I256", "-b4096", "-m0", f"-N{inodes}"] if filesystem == "ext4" else []
         subprocess.run([f"mkfs.{filesystem}", "-q", *options, self._image], check=True, capture_output=True)
         self._mount()
 

@@ -24,6 +24,7 @@ from kubelet.volumes.local_path_store import ClaimRecord
 from kubelet.volumes.replica_journal import Journal
 from skiff.backup import file_move_journal
 from skiff.backup.capture.scan import CaptureError, memory_limit
+from skiff.backup.disk_reserve import MIN_FREE_INODES_FRACTION
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
@@ -158,10 +159,10 @@ class DeltaReceiver(Receiver):
                 if keeps_base or update.max_links > MAX_LINKS_IN_PLACE:
                     self._apply_to_new_tree(volume)
                 if update.paths:
-                    plan, size = update.take_plan(copies.journal.kept, self.check_space)
-                    self.check_space(size)
+                    plan, size, inodes = self._take_plan(update, copies.journal.kept)
                     rename(update.data, copies.journal.data)
-                    copies.journal.prepare(plan, size + MIN_RESERVE_BYTES)
+                    with copies.lock("state"):  # whose file must not need an inode after the commit
+                        copies.journal.prepare(plan, size + MIN_RESERVE_BYTES, inodes)
                     self._prepared.add(volume)
             super().seal(names)
         for volume in names:
@@ -194,11 +195,23 @@ class DeltaReceiver(Receiver):
             update.tree = work / volume
         for path in update.paths:  # a file that is updated in place keeps its inode
             self._imported.get(volume, {}).pop(path, None)
-        plan, _ = update.take_plan(work / "kept", self.check_space)
+        plan, _, _ = self._take_plan(update, work / "kept")
         tree_updates.apply(plan, update.tree, update.data, work / "kept")
         file_move_journal.remove(work / "kept")
         for file_id in {desired for desired in plan.paths.values() if isinstance(desired, str)}:
             os.unlink(f"{update.data}/{file_id}")
+
+    def _take_plan(self, update: PendingUpdate, kept: Path) -> tuple[tree_updates.Plan, int, int]:
+        """Returns the plan, and the bytes and inodes that applying it takes. Fails unless the disk can spare them."""
+        inodes, usage = update.count_new_directories(), os.statvfs(update.tree)
+        if usage.f_files and usage.f_favail - inodes < MIN_FREE_INODES_FRACTION * usage.f_files:
+            raise CommandError(
+                f"{self._session.store.directory} has too few free inodes for {inodes} more directories. "
+                "Remove some files, or choose another node"
+            )
+        plan, size = update.take_plan(kept, self.check_space)
+        self.check_space(size)
+        return plan, size, inodes
 
     def _leave_partial(self, partial: Path) -> None:
         """Keeps the data of an unfinished transfer for the next one, unless they fill the disk."""

@@ -37,6 +37,8 @@ from skiff.storage.agent.sent_record import SentRecord, State
 SCRUB_SECONDS, SCRUB_PARTS = 86_400, 29
 #: The digests of files of this size are kept for the pause, up to a total.
 MIN_KNOWN_FILE_BYTES, MAX_KNOWN_BYTES = 2 * MIN_BLOCK_BYTES, 32 << 20
+#: More separate ranges of one file would not fit into a message, and at last not into memory.
+MAX_FILE_RANGES = 2_000_000
 #: The ctime of a path that the other node may have, in any version.
 _UNKNOWN = -1
 _UNKNOWN_ENTRY = Entry(0, 0, 0, 0, _UNKNOWN)
@@ -252,9 +254,12 @@ class OutgoingDelta:
             end = min(offset + item.block_bytes, size)
             stream.add(item.id, offset, end - offset, content)
             ranges.append((ranges.pop()[0] if ranges and ranges[-1][1] == offset else offset, end))
+            if len(ranges) > MAX_FILE_RANGES:
+                raise CaptureError(f"/{path} has too many holes to be copied")
 
         for offset, digest, content in self._source.blocks(path, entry, size, item.block_bytes):
-            ours += DIGEST.pack(offset, digest)
+            if len(ours) < MAX_DIGESTS * DIGEST.size:  # otherwise they are not kept
+                ours += DIGEST.pack(offset, digest)
             if theirs.pop(offset, None) != digest:
                 if content is None:
                     raise CaptureError(f"the other node no longer has what it was sent of /{path}; try again")

@@ -1,11 +1,12 @@
 """Collects the changes to a tree on the destination, and turns them into a redo log. It never writes to the tree."""
 
 import errno
+import heapq
 import os
 import stat
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -114,16 +115,25 @@ class PendingUpdate:
                 os.ftruncate(data, size)
 
     def _digest(self, tree: TreeCursor, item: Item, file: _File, limit: int) -> bytes:
-        if not (file.kept or file.has_data):
-            return b""
+        try:
+            return self._read_digests(tree, item, file, limit) if file.kept or file.has_data else b""
+        except OSError as error:
+            if error.errno != errno.EIO:  # a bad sector, or a wrong checksum on btrfs and ZFS
+                raise
+        self._cut(item.id, file, 0)  # so it is sent again, into a new inode
+        return b""
+
+    def _read_digests(self, tree: TreeCursor, item: Item, file: _File, limit: int) -> bytes:
         with ExitStack() as stack:
-            extents: list[tuple[int, int, int]] = []
+            parts: dict[int, list[Range]] = {}
             if file.kept:
-                extents += _extents(stack.enter_context(open_regular(tree.locate(file.basis), os.O_RDONLY)), file.kept)
+                parts[stack.enter_context(open_regular(tree.locate(file.basis), os.O_RDONLY))] = file.kept
             if file.has_data:
-                extents += _extents(stack.enter_context(open_regular(self.data / item.id, os.O_RDONLY)), file.changed)
-            extents.sort()
-            packed, ranges = bytearray(), (extent[:2] for extent in extents)
+                parts[stack.enter_context(open_regular(self.data / item.id, os.O_RDONLY))] = file.changed
+            extents = sorted((start, end, part) for part, used in parts.items() for start, end in used)
+            # Not a list, since every other page may be a hole.
+            ranges = heapq.merge(*(sparse_files.data_ranges(part, 0, file.metadata.size) for part in parts))
+            packed = bytearray()
             for offset, digest, _ in self._hasher.blocks(
                 _reader(extents), ranges, file.metadata.size, item.block_bytes
             ):
@@ -230,6 +240,12 @@ class PendingUpdate:
 
     # -- The redo log
 
+    def count_new_directories(self) -> int:
+        """Returns how many inodes the next plan takes when it is applied. All other files exist by then."""
+        with closing(TreeCursor(self.tree)) as tree:
+            found = (tree.lstat(path) for path, desired in self.paths.items() if isinstance(desired, Metadata))
+            return sum(not (info and stat.S_ISDIR(info.st_mode)) for info in found)
+
     def take_plan(self, kept: Path, check_space: Callable[[int], None]) -> tuple[Plan, int]:
         """Returns the plan, and the most space that applying it takes. Creates the hard links in `kept`."""
         plan, patched_bytes = Plan(), 0
@@ -247,7 +263,7 @@ class PendingUpdate:
                 basis = os.lstat(tree.locate(file.basis))
                 # Any other link is another copy's, the trash's, a path's that stays, or one in `kept`.
                 is_exclusive = released[basis.st_ino] == basis.st_nlink
-                if is_exclusive and size < sum(end - start for start, end in file.kept):
+                if is_exclusive and size < _length(file.kept):
                     os.link(tree.locate(file.basis), kept / file_id, follow_symlinks=False)
                     plan.patches[file_id] = Patch(file.metadata, file.changed)
                     patched_bytes += size + PAGE_BYTES * len(file.kept)
@@ -280,7 +296,7 @@ class PendingUpdate:
         """Copies the unchanged ranges of a file to its changed ones, so that it becomes a new file."""
         file = self._files[file_id]
         with open_regular(basis, os.O_RDONLY) as source, open_regular(self.data / file_id, os.O_RDWR) as target:
-            size = sum(end - start for start, end, _ in _extents(source, file.kept))
+            size = min(_length(file.kept), _length(sparse_files.data_ranges(source, 0, file.metadata.size)))
             check_space(size)
             self.written_bytes += size
             for start, end in file.kept:
@@ -288,14 +304,8 @@ class PendingUpdate:
         file.metadata.write_completely(f"{self.data}/{file_id}")
 
 
-def _extents(file: int, ranges: list[Range]) -> list[tuple[int, int, int]]:
-    """Returns (start, end, file) for the data within sorted ranges."""
-    if not ranges:
-        return []
-    # In one pass, since each search for a hole may read the whole map of extents.
-    whole = ranges[0][0], ranges[-1][1]
-    data = sparse_files.subtract(sparse_files.data_ranges(file, *whole), sparse_files.subtract([whole], ranges))
-    return [(start, end, file) for start, end in data]
+def _length(ranges: Iterable[Range]) -> int:
+    return sum(end - start for start, end in ranges)
 
 
 def _reader(extents: list[tuple[int, int, int]]) -> Callable[[int, int], bytes]:

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from unittest.mock import Mock
@@ -129,3 +129,22 @@ def test_an_excluded_directory_is_not_entered_after_a_notification(site: LocalTr
     site.pods.before = lambda: [(site.live / path).mkdir(parents=True) for path in ("cache/a", "new/cache/b")]
     pause.capture([staged], site.pods.find)
     assert set(staged.captured.entries) == {"", "kept", "cache", "new", "new/cache"}
+
+
+@pytest.mark.parametrize("min_watched", [0, 5000])
+def test_files_in_an_excluded_directory_are_no_change(
+    site: LocalTransfers, monkeypatch: pytest.MonkeyPatch, min_watched: int
+) -> None:
+    monkeypatch.setattr(pause, "MIN_WATCHED_ENTRIES", min_watched)
+    (site.live / "cache").mkdir()
+    _, staged = begin_backup(site, excluded=("cache",))
+    before, update = scan.scan(site.live, frozenset(), excluded=("cache",)), staged.update
+
+    def write_and_update(current: scan.Scan, check_time: Callable[[], None]) -> bool:
+        time.sleep(SETTLE_SECONDS)
+        (site.live / "cache" / os.urandom(4).hex()).touch()
+        return update(current, check_time)
+
+    monkeypatch.setattr(staged, "update", write_and_update)
+    pause.capture([staged], site.pods.find)
+    assert (before.is_unchanged_until(staged.captured), site.pods.pauses) == (True, 1)

@@ -25,6 +25,7 @@ from skiff.backup.capture.scan import (
     Entry,
     Scan,
     changed_entries,
+    is_excluded,
     memory_limit,
     open_entry,
     walk,
@@ -159,7 +160,7 @@ class StagedChanges:
                 self._copy(source, self._contents / inode_key(entry), entry, check_time)
             staged.used_bytes = available - self._budget.remaining
             self._inodes[inode_key(entry)] = staged
-            return Entry.from_stat(info) == entry
+            return Entry.from_stat(info) == entry or is_excluded(path, info, self.excluded)
         finally:
             os.close(descriptor)
 

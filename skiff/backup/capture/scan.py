@@ -122,6 +122,7 @@ class Scan:
     entries: Entries = field(default_factory=Entries)
     #: If a `Tracker` keeps it current: the only paths that may differ from its copy, with all their hard links.
     suspects: set[str] | None = None
+    excluded: Collection[str] = ()
     max_memory_bytes: int = field(default_factory=memory_limit)
     is_too_large: bool = False
     memory_bytes: int = 0
@@ -138,6 +139,8 @@ class Scan:
     def add(self, path: str, info: os.stat_result, earlier: bytes | None = None) -> None:
         """Adds an entry, which shares the memory of an equal `earlier` one. The totals of bytes stay as they are."""
         packed = _pack_stat(info)
+        if is_excluded(path, info, self.excluded):
+            packed = _PACKED_ENTRY.pack(info.st_mode, info.st_ino, info.st_dev, 0, 0, 0)
         self.digest += hash((path, packed))
         self.has_long_paths |= _is_too_long(path)
         memory = self.memory_bytes + ENTRY_BYTES + sys.getsizeof(path)
@@ -201,7 +204,9 @@ def scan(
     See `walk` for `excluded`. Entries that equal `earlier` ones share their memory. Raises CaptureError, OSError.
     """
     window = racy_window(volume, mapped_inodes)
-    result = Scan(window, max_memory_bytes=memory_limit() - sum(other.memory_bytes for other in others))
+    result = Scan(
+        window, excluded=excluded, max_memory_bytes=memory_limit() - sum(other.memory_bytes for other in others)
+    )
     shared = earlier.packed if isinstance(earlier, Entries) else {}
     for path, info in walk(volume, excluded):
         check_time()
@@ -226,6 +231,11 @@ def changed_entries(current: Scan, copied: Mapping[str, Entry]) -> Entries:
             paths.add(path)
             path = path.rpartition("/")[0]
     return current.entries.select(sorted(paths))
+
+
+def is_excluded(path: str, info: os.stat_result, excluded: Collection[str]) -> bool:
+    """Returns whether an entry is an excluded directory. Its size and times follow its contents, and are ignored."""
+    return path in excluded and stat.S_ISDIR(info.st_mode)
 
 
 def is_entered(directory: str, excluded: Collection[str]) -> bool:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from component_base.fanotify import Changes, FilesystemWatch
 from component_base.safe_paths import TreeCursor
-from skiff.backup.capture.scan import Entry, Scan, changed_entries, is_entered, racy_window, scan, walk
+from skiff.backup.capture.scan import Entry, Scan, changed_entries, is_entered, is_excluded, racy_window, scan, walk
 
 
 class Tracker:
@@ -66,7 +66,7 @@ class Tracker:
         changed_later = set()
         for path, info in walk(self._volume, self._excluded):
             if path not in self._suspects and not self._scan.entries.matches(path, info):
-                known = self._scan.entries.get(path)
+                known = None if is_excluded(path, info, self._excluded) else self._scan.entries.get(path)
                 if known and known.inode == info.st_ino:  # otherwise its directory has changed too
                     if info.st_ctime_ns < self._scan.window.since_ns:
                         return True

@@ -20,7 +20,7 @@ from apiserver.request.request_info import JSON
 from apiserver.tokens.options import StaticResponse
 from apiserver.workers import Worker
 from apiserver.zpages import PATHS
-from component_base import metrics, sli_metrics
+from component_base import metrics, safeguards, sli_metrics
 from serving import version
 from serving.lazy_app import LazyApp
 
@@ -55,6 +55,8 @@ class NonResourceHandler:
             await handler(exchange)
         elif path == "/logs" or path.startswith("/logs/"):
             await self._serve_log_files(exchange)
+        elif self._asks_only_for_safeguards(exchange, path):
+            await exchange.respond(200, safeguards.FAILED.text().encode(), metrics.CONTENT_TYPE)
         elif (document := self.documents.get(path) or await self._dynamic_response(path.rstrip("/"))) is None:
             await exchange.respond_not_found()
         elif exchange.method != "GET" and not (exchange.method == "HEAD" and path in _HEAD_PATHS):
@@ -62,6 +64,11 @@ class NonResourceHandler:
         else:
             cache = (b"cache-control", document.cache_control.encode())
             await exchange.respond(200, document.body, document.content_type, [cache])
+
+    def _asks_only_for_safeguards(self, exchange: HttpExchange, path: str) -> bool:
+        """The health checks need one metric. Rendering all would take a fifth of an idle apiserver's CPU time."""
+        is_filtered = path == "/metrics" and list(exchange.query_pairs) == [("name[]", safeguards.METRIC)]
+        return is_filtered and exchange.method == "GET" and workers.serves_alone(self.worker)
 
     async def _dynamic_response(self, path: str) -> StaticResponse | None:
         """Builds the response for `/`, `/metrics`, `/metrics/slis` or `/version`; None for other paths."""

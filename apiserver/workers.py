@@ -266,6 +266,11 @@ def accepting_workers(loads: int) -> list[int]:
     return [index for index, (takes_clients, _, _) in enumerate(rows) if takes_clients]
 
 
+def serves_alone(worker: Worker) -> bool:
+    """Returns whether no other worker accepts clients now."""
+    return worker.is_alone or set(accepting_workers(worker.loads)) <= {worker.index}
+
+
 async def exposition(worker: Worker) -> bytes:
     """Returns the metrics of this process, or of all workers that respond."""
     if worker.is_alone:

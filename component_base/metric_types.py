@@ -29,6 +29,10 @@ class Counter:
         """Increments the counter of these label values."""
         self.counts[label_values] = self.counts.get(label_values, 0) + by
 
+    def text(self) -> str:
+        """Returns only this metric, in the Prometheus text format."""
+        return "".join(family.text() for family in self._collect())
+
     def _collect(self) -> Iterator[MetricFamily]:
         samples = [
             (format_labels(self._labels, label_values), count)

@@ -2,6 +2,7 @@
 
 import hashlib
 import importlib.util
+import os
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -16,15 +17,17 @@ PACKAGES = (
 @cache
 def source_hash() -> str:
     """Returns a hash of this installation's sources at the first call, which serves as its version."""
-    sums = sorted(hashlib.sha256(path.read_bytes()).digest() for path in source_files())
+    sums = sorted(hashlib.sha256(Path(path).read_bytes()).digest() for path in source_files())
     return hashlib.sha256(b"".join(sums)).hexdigest()[:12]
 
 
-def source_files() -> Iterator[Path]:
+def source_files() -> Iterator[str]:
     """Yields the Python files of this installation."""
     for name in PACKAGES:
         spec = importlib.util.find_spec(name)
-        directory = Path(spec.origin).parent if spec is not None and spec.origin else None
-        for path in directory.rglob("*.py") if directory else ():
-            if "_packages" not in path.parts or name != "skiff":  # where a wheel has the other packages
-                yield path
+        # Strings, since each round of health checks lists them, and Paths would triple that time.
+        for directory, children, files in os.walk(os.path.dirname(spec.origin)) if spec and spec.origin else ():
+            # A wheel has the other packages in skiff/_packages.
+            skipped = ("__pycache__", "_packages") if name == "skiff" else ("__pycache__",)
+            children[:] = [child for child in children if child not in skipped]
+            yield from (f"{directory}/{file}" for file in files if file.endswith(".py"))

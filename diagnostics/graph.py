@@ -17,7 +17,7 @@ from apimachinery.selectors import from_labels
 from diagnostics import graph_edges as checks
 from diagnostics.client import API_VERSIONS, Reader, UnavailableError
 from diagnostics.graph_edges import Check, EdgeState
-from diagnostics.why import summarize
+from diagnostics.why.collector import summarize
 from kubeclient.drain import is_finished
 
 MAX_PODS_PER_WORKLOAD = 4

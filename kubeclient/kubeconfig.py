@@ -80,7 +80,7 @@ class KubeConfig:
         """Loads a kubeconfig file's current or named context. Raises KubeConfigError."""
         path = Path(path)
         try:
-            document = yaml.safe_load(path.read_text())
+            document = yaml.load(path.read_text(), getattr(yaml, "CSafeLoader", yaml.SafeLoader))
         except FileNotFoundError:
             raise KubeConfigError(f"kubeconfig {path} does not exist") from None
         except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:

@@ -125,7 +125,8 @@ class ObjectClient:
     async def why(self, reference: str, namespace: str, probe: bool) -> Obj:
         """Returns an object's diagnosis as JSON data, with the formatted text under "report"."""
         # Imported here because passing tests rarely need it.
-        from diagnostics.why import diagnose, format_diagnosis
+        from diagnostics.why.collector import diagnose
+        from diagnostics.why.report import format_diagnosis
 
         obj = await self._client.get(await self._path(reference, namespace))
         diagnosis = await diagnose(self._new_why_reader(), obj, self._now(), probe, "/")

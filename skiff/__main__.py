@@ -3,8 +3,10 @@
 import copy
 import difflib
 import errno
+import gc
 import importlib
 import sys
+from types import ModuleType
 from typing import Any
 
 import click
@@ -39,6 +41,18 @@ PORTABLE_COMMANDS = ("cluster", "dev", "image", "completion")
 ALIASES = {"start": "up", "stop": "down"}
 
 
+def _import_command(name: str) -> ModuleType:
+    """Imports a module, and keeps the garbage collector from visiting its objects, which live until the exit."""
+    if name in sys.modules:
+        return sys.modules[name]
+    gc.disable()
+    try:
+        return importlib.import_module(name)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 class LazyCommandGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         return [*COMMAND_NAMES, *ALIASES] if IS_LINUX else list(PORTABLE_COMMANDS)
@@ -57,7 +71,7 @@ class LazyCommandGroup(click.Group):
         if cmd_name not in COMMAND_NAMES:
             return None
         module, _, name = COMMAND_LOCATIONS.get(cmd_name, f"{cmd_name}:{cmd_name}").partition(":")
-        return getattr(importlib.import_module(f"skiff.commands.{module}"), name)
+        return getattr(_import_command(f"skiff.commands.{module}"), name)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

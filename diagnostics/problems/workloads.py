@@ -9,7 +9,6 @@ from apimachinery import Obj
 from component_base.suggested_commands import shell_command
 from contracts.problems import Problem
 from diagnostics.client import Reader, UnavailableError
-from diagnostics.why.collector import diagnose_for_publication
 from diagnostics.why.model import Finding
 from diagnostics.why.objects import (
     condition,
@@ -59,6 +58,8 @@ class _DiagnosisBudget:
 
     async def diagnose(self, workload: Obj, now: float) -> Finding | None:
         """Returns the first finding; None if there is none, or the workload's namespace has had its share."""
+        from diagnostics.why.collector import diagnose_for_publication  # lazy: healthy clusters need no rules
+
         namespace = namespace_of(workload)
         if self._counts.total() >= MAX_DIAGNOSES or self._counts[namespace] >= MAX_DIAGNOSES_PER_NAMESPACE:
             return None

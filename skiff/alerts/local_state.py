@@ -41,4 +41,5 @@ def save(layout: Layout, state: LocalState) -> None:
     def write(path: Path) -> Iterator[bool]:
         yield write_private(path, msgspec.json.encode(state))
 
-    isolation.run_jobs([(str(path), partial(write, path)) for path in _paths(layout)], DISK_SECONDS)
+    jobs = [(str(path), partial(write, path)) for path in _paths(layout)]
+    isolation.run_jobs(jobs, DISK_SECONDS, serial_seconds=isolation.SERIAL_SECONDS)

@@ -24,6 +24,7 @@ from skiff.alerts.receivers import AlertSettings
 from skiff.backup.suspension import is_suspended
 from skiff.errors import CommandError
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.api_clients import shared_client
 
 TAKEOVER_SECONDS = 1.75 * INTERVAL_SECONDS
 
@@ -48,18 +49,24 @@ class Monitor:
         stored = None
         failure = None
         is_published = True
+
+        async def read(client: RestClient) -> store.StoredList:
+            state.settings = await store.read_settings(client)
+            return await store.read_list(client)
+
+        async def publish(client: RestClient) -> store.Members | None:
+            await store.write_report(self.node.node_name, report, client)
+            return await store.read_members(client) if is_writer else None
+
         try:
-            state.settings = store.call(self.node, self.layout, store.read_settings)
-            stored = store.call(self.node, self.layout, store.read_list)
+            stored = store.call(self.node, self.layout, read)
         except CommandError as error:
             failure = error
         is_writer = stored is None or take_over or self._is_writer(stored.listed)
         report, shared = node_checks.run(self.node, self.layout, self.clock, with_cluster=is_writer)
         try:
-            if stored:
-                store.call(self.node, self.layout, partial(store.write_report, self.node.node_name, report))
-            if stored and is_writer:
-                is_published = self._update_list(stored, shared, state.settings)
+            if stored and (members := store.call(self.node, self.layout, publish)):
+                is_published = self._update_list(stored, members, shared, state.settings)
         except CommandError as error:
             failure = error
         observed = [self._outage(failure, [*shared, *report.problems])] if failure and state.settings.receivers else []
@@ -72,9 +79,10 @@ class Monitor:
     def _is_writer(self, listed: ProblemList) -> bool:
         return listed.checkedBy == self.node.node_name or abs(self.clock.now() - listed.checkedAt) > TAKEOVER_SECONDS
 
-    def _update_list(self, stored: store.StoredList, shared: list[Problem], settings: AlertSettings) -> bool:
+    def _update_list(
+        self, stored: store.StoredList, members: store.Members, shared: list[Problem], settings: AlertSettings
+    ) -> bool:
         previous = stored.listed
-        members = store.call(self.node, self.layout, store.read_members)
         observed = self._observe(members, shared + self._receiver_problems(previous, settings), previous)
         kept = aggregation.limit(observed, {item.id for item in previous.problems}, self.clock.now())
         previous = tracking.forget(previous, {item.id for item in observed} - {item.id for item in kept})
@@ -115,7 +123,7 @@ class Monitor:
         now = self.clock.now()
 
         async def find(check: str, namespace: str) -> AsyncIterator[Problem]:
-            async with RestClient(KubeConfig.load(self.layout.super_admin_kubeconfig), "skiff") as client:
+            async with shared_client(KubeConfig.load(self.layout.super_admin_kubeconfig)) as client:
                 reader = Reader(client, timeout=namespace_checks.read_seconds(namespace))
                 if check == workloads.CHECK:
                     async for problem in workloads.find_problems(reader, lost_nodes, now, namespace):

@@ -35,17 +35,19 @@ def run_checks(
     """Returns what the named checks find, and an "unknown" problem for each that did not finish."""
     found: list[Problem] = []
 
-    def run(scopes: Sequence[tuple[str, str]], timeout: float) -> list[Problem]:
+    def run(scopes: Sequence[tuple[str, str]], timeout: float, serial_seconds: float = 0.0) -> list[Problem]:
         """Runs (check, namespace) pairs at the same time, and returns the failures."""
         jobs = [(check, partial(checks[check], namespace)) for check, namespace in scopes]
         failures = []
-        for scope, outcome in zip(scopes, isolation.run_jobs(jobs, timeout), strict=True):
+        for scope, outcome in zip(
+            scopes, isolation.run_jobs(jobs, timeout, serial_seconds=serial_seconds), strict=True
+        ):
             found.extend(outcome.items)
             if outcome.error:
                 failures.append(_not_checked(*scope, outcome.error, clock.now()))
         return failures
 
-    incomplete = run([(check, "") for check in checks], CLUSTER_SECONDS)
+    incomplete = run([(check, "") for check in checks], CLUSTER_SECONDS, isolation.SERIAL_SECONDS)
     try:
         namespaces = list_namespaces() if incomplete else ()
     except CommandError:

@@ -11,11 +11,11 @@ from functools import cache, partial
 from logging.handlers import QueueHandler
 from typing import Any, NamedTuple
 
-import httpx
 import msgspec
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
+from component_base.lazy_httpx import httpx
 from diagnostics.why.text import printable, redact
 from skiff.alerts.messages import Message
 from skiff.errors import CommandError

@@ -4,11 +4,10 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-import httpx
-
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import SystemClock
+from component_base.lazy_httpx import httpx
 from contracts.volumes import VOLUMES
 from kubeclient.drain import is_finished
 from kubeclient.events import EventCorrelator

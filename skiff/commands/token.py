@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import click
-import httpx
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from apimachinery.names import dns1123_subdomain
 from component_base.clock import SystemClock
 from component_base.flags import parse_strings
+from component_base.lazy_httpx import httpx
 from component_base.pki import spki_hash
 from component_base.rng import system_rng
 from component_base.suggested_commands import shell_command

@@ -11,7 +11,8 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from diagnostics.client import Reader, resource_path
-from diagnostics.why import diagnose, format_diagnosis
+from diagnostics.why.collector import diagnose
+from diagnostics.why.report import format_diagnosis
 from kubeclient.rest import APPLY_PATCH
 from skiff.compose import anonymous_volumes, networking
 from skiff.compose.containers import readiness_probe

@@ -9,7 +9,8 @@ from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
 from diagnostics.client import API_VERSIONS, Reader, resource_path
-from diagnostics.why import diagnose, format_diagnosis
+from diagnostics.why.collector import diagnose
+from diagnostics.why.report import format_diagnosis
 from kubeclient.rest import RestClient
 from skiff.compose.documents import ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, WORKLOADS, Document, pod_of
 from skiff.compose.project import Project, object_name

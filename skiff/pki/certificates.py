@@ -319,7 +319,7 @@ def expiries(layout: Layout, clock: Clock) -> list[CertificateExpiry]:
         pem = path.read_bytes()
         try:
             if path.suffix == ".conf":
-                user = yaml.safe_load(pem)["users"][0]["user"]
+                user = yaml.load(pem, getattr(yaml, "CSafeLoader", yaml.SafeLoader))["users"][0]["user"]
                 if "client-certificate-data" not in user:
                     continue
                 name, pem = path.name, base64.b64decode(user["client-certificate-data"])

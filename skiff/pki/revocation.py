@@ -11,12 +11,12 @@ from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import httpx
 import msgspec
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.durability import write_private
+from component_base.lazy_httpx import httpx
 from contracts.incarnation import NOT_ADOPTED
 from contracts.revocations import KUBECONFIG_GROUP_PREFIX, NAME, Revocation, RevocationList
 from kubeclient.failover import read_server_urls

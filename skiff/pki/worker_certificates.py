@@ -8,11 +8,10 @@ import ssl
 from dataclasses import replace
 from pathlib import Path
 
-import httpx
-
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.durability import write_file, write_private
+from component_base.lazy_httpx import httpx
 from component_base.pki import KeyPair
 from component_base.suggested_commands import shell_command
 from kubeclient import certificate_files

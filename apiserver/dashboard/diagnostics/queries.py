@@ -15,7 +15,7 @@ from diagnostics.problems import pages
 from diagnostics.trace.collector import trace
 from diagnostics.trace.model import TraceError
 from diagnostics.trace.policies import describe_policy
-from diagnostics.why import diagnose
+from diagnostics.why.collector import diagnose
 
 #: Shorter than the query's time limit, so that slow evidence becomes "not checked" instead of an error.
 READ_SECONDS = 15.0

@@ -11,8 +11,9 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from diagnostics.client import PLAIN_PATH, resource_path
 from diagnostics.problems.listed import diagnose_cluster
-from diagnostics.why import Diagnosis, diagnose_all, format_diagnosis
-from diagnostics.why.report import in_namespace
+from diagnostics.why.collector import diagnose_all
+from diagnostics.why.model import Diagnosis
+from diagnostics.why.report import format_diagnosis, in_namespace
 from skiff.ctl.diagnostics import new_reader
 from skiff.ctl.failures import AlreadyReportedError
 from skiff.ctl.options import command

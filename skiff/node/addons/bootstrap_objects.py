@@ -4,7 +4,6 @@ import json
 from contextlib import suppress
 from typing import Any
 
-import httpx
 import msgspec
 
 from apimachinery.conditions import find_condition
@@ -13,6 +12,7 @@ from apimachinery.patch import merge_patch
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.clock import Clock
+from component_base.lazy_httpx import httpx
 from contracts import addons, class_aliases
 from contracts.pod_network import ACCESS_KEY, ACCESS_NONE, BACKEND_KEY, VXLAN
 from contracts.volumes import CLASSES, StorageClass, default_storage_class

@@ -13,7 +13,6 @@ from typing import Any
 
 from component_base import subprocesses
 from component_base.processes import read_text_or_empty
-from cri_shim.entry import CRI_PLUGIN
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 
@@ -29,6 +28,10 @@ def files(layout: Layout) -> list[Path]:
 
 def find_cri_settings(layout: Layout) -> Path | None:
     """Returns the first drop-in file that mentions the CRI plugin."""
+    if not files(layout):
+        return None
+    from cri_shim.entry import CRI_PLUGIN  # lazy: each round of health checks calls this
+
     return next((path for path in files(layout) if CRI_PLUGIN in read_text_or_empty(path)), None)
 
 

@@ -14,9 +14,9 @@ from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY, SUSPENDED_NOTIC
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
-from kubeclient.rest import RestClient
 from skiff.node.config import node_state
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.api_clients import shared_client
 from skiff.node.health.datastore import SPLIT_HINT
 from skiff.node.health.report import (
     REQUEST_SECONDS,
@@ -53,7 +53,7 @@ async def check_apiservers(node: ClusterSettings, layout: Layout, clock: Clock) 
 
 async def _inspect(config: KubeConfig, node: ClusterSettings, expected: str) -> Finding:
     try:
-        async with asyncio.timeout(REQUEST_SECONDS), RestClient(config, "skiff") as client:
+        async with asyncio.timeout(REQUEST_SECONDS), shared_client(config) as client:
             await client.get_bytes("/readyz", accept="*/*")
             if node.role == "worker":
                 data = (await client.get(cluster_identity.CONFIG_MAP)).get("data") or {}
@@ -76,7 +76,7 @@ async def check_suspension(node: ClusterSettings, layout: Layout, clock: Clock) 
         return
     try:
         config = KubeConfig.load(layout.own_kubeconfig(node.role))
-        async with asyncio.timeout(REQUEST_SECONDS), RestClient(config, "skiff") as client:
+        async with asyncio.timeout(REQUEST_SECONDS), shared_client(config) as client:
             data = (await client.get(cluster_identity.CONFIG_MAP)).get("data") or {}
     except failures(KubeConfigError) as error:
         yield not_checked("restored copy", describe_error(error))
@@ -97,7 +97,7 @@ async def check_leaders(node: ClusterSettings, layout: Layout, clock: Clock) -> 
         namespace = node.extra_config.get(f"{component}.leader-elect-resource-namespace", "kube-system")
         try:
             config = KubeConfig.load(layout.super_admin_kubeconfig)
-            async with asyncio.timeout(REQUEST_SECONDS), RestClient(config, "skiff") as client:
+            async with asyncio.timeout(REQUEST_SECONDS), shared_client(config) as client:
                 lease = await client.find(f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}")
         except failures(KubeConfigError) as error:
             unknown = ComponentLeader(component, UNKNOWN_LEADER, "cannot read its Lease")
@@ -132,7 +132,7 @@ async def check_nodes(node: ClusterSettings, layout: Layout, clock: Clock) -> As
     """Checks the conditions of all Nodes, with kube-proxy's credentials, which workers have too."""
     try:
         config = KubeConfig.load(layout.kubeconfigs / "kube-proxy.conf")
-        async with asyncio.timeout(2 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
+        async with asyncio.timeout(2 * REQUEST_SECONDS), shared_client(config) as client:
             nodes = (await client.get("/api/v1/nodes")).get("items") or ()
     except failures(KubeConfigError) as error:
         yield not_checked("nodes", describe_error(error))

@@ -8,6 +8,7 @@ import math
 import os
 import signal
 import sys
+from collections import deque
 from collections.abc import AsyncIterable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -21,6 +22,8 @@ from skiff.errors import CommandError
 Job = Callable[[], Iterable[Any] | AsyncIterable[Any]]
 PROGRESS_SECONDS = 5.0
 EXIT_SECONDS = 0.1
+#: For unattended jobs, most of which take less CPU time than a new process does.
+SERIAL_SECONDS = 2.0
 
 
 @dataclass
@@ -31,35 +34,69 @@ class Outcome:
     error: Exception | None = None
 
 
+@dataclass
+class _Worker:
+    """A child process, and the index of the job that it runs."""
+
+    connection: Connection
+    pid: int
+    job: int
+    since: float
+
+
 def run_jobs(
-    jobs: Sequence[tuple[str, Job]], timeout: float, report: Callable[[str], None] = lambda _: None
+    jobs: Sequence[tuple[str, Job]],
+    timeout: float,
+    report: Callable[[str], None] = lambda _: None,
+    serial_seconds: float = 0.0,
 ) -> list[Outcome]:
-    """Runs named generator functions for up to `timeout` seconds. What they yield must be picklable, and not None."""
+    """Runs named generator functions for up to `timeout` seconds. What they yield must be picklable, and not None.
+
+    With `serial_seconds`, one process runs them in turn. Once a job takes longer than that, or all together a quarter
+    of the time, each remaining one gets its own.
+    """
     clock = SystemClock()
     deadline = clock.monotonic() + timeout
+    serial_deadline = clock.monotonic() + timeout / 4
     outcomes = [Outcome() for _ in jobs]
-    running: dict[Any, tuple[str, int, Outcome]] = {}
+    pending = deque(range(len(jobs)))
+    workers: list[_Worker] = []
+
+    def seconds_until_fork() -> float:
+        if not pending:
+            return math.inf
+        return min(workers[0].since + serial_seconds, serial_deadline) - clock.monotonic() if workers else 0.0
+
     sys.stdout.flush()
     try:
-        for (name, job), outcome in zip(jobs, outcomes, strict=True):
-            try:
-                receiver, pid = _fork(job, timeout)
-                running[receiver] = name, pid, outcome
-            except OSError as error:
-                outcome.error = RuntimeError(f"cannot start a process: {error}")
-        while running and (remaining := deadline - clock.monotonic()) > 0:
-            readable = wait(list(running), min(remaining, PROGRESS_SECONDS))
+        while True:
+            while seconds_until_fork() <= 0:
+                index = pending.popleft()
+                try:
+                    workers.append(_Worker(*_fork(jobs, index, timeout), index, clock.monotonic()))
+                except OSError as error:
+                    outcomes[index].error = RuntimeError(f"cannot start a process: {error}")
+            if not workers or (remaining := deadline - clock.monotonic()) <= 0:
+                break
+            connections = [worker.connection for worker in workers]
+            readable = wait(connections, min(remaining, PROGRESS_SECONDS, seconds_until_fork()))
             if not readable:
-                report(f"waiting for: {', '.join(name for name, _, _ in running.values())}")
-            for receiver in [receiver for receiver in running if receiver in readable]:
-                _, pid, outcome = running[receiver]
-                if not _receive(receiver, outcome):
-                    del running[receiver]
-                    _kill(receiver, pid)
+                report(f"waiting for: {', '.join(jobs[worker.job][0] for worker in workers)}")
+            for worker in [worker for worker in workers if worker.connection in readable]:
+                if _receive(worker.connection, outcomes[worker.job]):
+                    continue
+                if pending and outcomes[worker.job].error is None:
+                    worker.job, worker.since = pending.popleft(), clock.monotonic()
+                    with suppress(OSError):  # the next read reports its exit
+                        worker.connection.send(worker.job)
+                else:
+                    workers.remove(worker)
+                    _kill(worker.connection, worker.pid)
     finally:
-        for receiver, (_, pid, outcome) in running.items():
-            outcome.error = TimeoutError(f"no result within {timeout:g} s")
-            _kill(receiver, pid)
+        for index in (*pending, *(worker.job for worker in workers)):
+            outcomes[index].error = TimeoutError(f"no result within {timeout:g} s")
+        for worker in workers:
+            _kill(worker.connection, worker.pid)
     return outcomes
 
 
@@ -84,16 +121,17 @@ def _receive(receiver: Connection, outcome: Outcome) -> bool:
     return True
 
 
-def _fork(job: Job, timeout: float) -> tuple[Connection, int]:
-    receiver, sender = Pipe(duplex=False)
+def _fork(jobs: Sequence[tuple[str, Job]], index: int, timeout: float) -> tuple[Connection, int]:
+    receiver, sender = Pipe()
     with sender:
         pid = os.fork()
         if pid == 0:
-            _run_child(job, sender, timeout)
+            receiver.close()  # so that it notices the exit of its parent
+            _run_child(jobs, index, sender, timeout)
     return receiver, pid
 
 
-def _run_child(job: Job, sender: Connection, timeout: float) -> NoReturn:
+def _run_child(jobs: Sequence[tuple[str, Job]], index: int, sender: Connection, timeout: float) -> NoReturn:
     async def forward(items: AsyncIterable[Any]) -> None:
         async for item in items:
             sender.send(item)
@@ -105,13 +143,16 @@ def _run_child(job: Job, sender: Connection, timeout: float) -> NoReturn:
             os.dup2(null, descriptor)
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(math.ceil(timeout + PROGRESS_SECONDS))  # in case the parent is killed
-        items = job()
-        if isinstance(items, AsyncIterable):
-            asyncio.run(forward(items))
-        else:
-            for item in items:
-                sender.send(item)
-        sender.send(None)
+        runner = asyncio.Runner()  # one event loop, so that jobs can share connections
+        while True:
+            items = jobs[index][1]()
+            if isinstance(items, AsyncIterable):
+                runner.run(forward(items))
+            else:
+                for item in items:
+                    sender.send(item)
+            sender.send(None)
+            index = sender.recv()
     except CommandError as error:
         sender.send(CommandError(str(error)))
     except Exception as error:  # noqa: BLE001 - reported as this job's outcome

@@ -9,8 +9,8 @@ from contracts import stored_volumes
 from contracts.volumes import CLAIMS, VOLUMES
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
-from kubeclient.rest import RestClient
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.api_clients import shared_client
 from skiff.node.health.report import REQUEST_SECONDS, describe_error, not_checked
 from skiff.node.host.preflight import Finding
 
@@ -23,7 +23,7 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
         return
     try:
         config = KubeConfig.load(layout.super_admin_kubeconfig)
-        async with asyncio.timeout(3 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
+        async with asyncio.timeout(3 * REQUEST_SECONDS), shared_client(config) as client:
             nodes, claims, volumes = [(await client.get(path))["items"] for path in ("/api/v1/nodes", CLAIMS, VOLUMES)]
     except failures(KubeConfigError) as error:
         yield not_checked(SUBJECT, describe_error(error))

@@ -1,7 +1,7 @@
 """Lists the health checks, and runs them.
 
 To add one, write a generator, plain or async, that takes (node, layout, clock) and yields Findings, and list it in
-CHECKS. It runs in its own process. A CommandError becomes a problem; other errors and timeouts become "not checked".
+CHECKS. It runs in a child process. A CommandError becomes a problem; other errors and timeouts become "not checked".
 `skiff.alerts` runs the same checks unattended, and publishes their findings.
 """
 
@@ -16,7 +16,6 @@ from skiff.errors import CommandError
 from skiff.manifests.report import check_manifests
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.connectivity import diagnosis
 from skiff.node.health import (
     api,
     cluster_storage,
@@ -56,6 +55,8 @@ def _check_backups(node: ClusterSettings, layout: Layout, clock: Clock) -> Itera
 
 
 def _check_network(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
+    from skiff.node.connectivity import diagnosis  # lazy: most unattended rounds skip this check
+
     is_active = components.inactive_reason(layout) is None
     for finding in diagnosis.inspect_network(node, layout, clock, diagnosis.DOCTOR_SECONDS, lambda _: None, is_active):
         is_duplicate = finding.subject in ("node", "other nodes") and "NotReady" in finding.detail  # see check_nodes
@@ -112,10 +113,12 @@ def run_checks(
     progress: Callable[[str], None],
     with_host: bool = False,
     checks: Sequence[Check] | None = None,
+    serial_seconds: float = 0.0,
 ) -> HealthReport:
     """Runs `checks`, by default all, for up to `timeout` seconds.
 
     `with_host` adds the host's prerequisites; a host without a cluster is then not a problem.
+    See `isolation.run_jobs` for `serial_seconds`.
     """
     report = HealthReport()
     try:
@@ -136,7 +139,7 @@ def run_checks(
         if inactive:
             checks.append(Check("leaders", _remote_leaders))
         jobs += [(check.subject, partial(check.run, node, layout, clock)) for check in checks]
-    for (subject, _), outcome in zip(jobs, isolation.run_jobs(jobs, timeout, progress), strict=True):
+    for (subject, _), outcome in zip(jobs, isolation.run_jobs(jobs, timeout, progress, serial_seconds), strict=True):
         results = outcome.items
         if isinstance(outcome.error, CommandError):
             results.append(Finding(subject, False, str(outcome.error)))

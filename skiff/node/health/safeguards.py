@@ -11,8 +11,8 @@ from component_base.safeguards import METRIC, Safeguard
 from component_base.suggested_commands import shell_command
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
-from kubeclient.rest import RestClient
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.api_clients import shared_client
 from skiff.node.health.report import REQUEST_SECONDS, Result, describe_error, settle
 from skiff.node.host.preflight import Finding
 
@@ -74,8 +74,8 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
 async def _inspect(component: str, config: KubeConfig, has_pods: bool) -> list[Finding]:
     log_hint = f"`{shell_command('skiff logs', component)}` shows the error"
     try:
-        async with asyncio.timeout(REQUEST_SECONDS), RestClient(config, "skiff") as client:
-            metrics = await client.get_bytes("/metrics", accept="*/*")
+        async with asyncio.timeout(REQUEST_SECONDS), shared_client(config) as client:
+            metrics = await client.get_bytes("/metrics", {"name[]": METRIC}, accept="*/*")
     except failures() as error:
         # A note, since a component that does not respond is a problem of its own.
         detail = f"not checked: cannot read its metrics: {describe_error(error)}"

@@ -4,17 +4,16 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 
-import httpx
-
 from apimachinery import Obj
 from component_base.clock import Clock
+from component_base.lazy_httpx import httpx
 from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.revocations import Revocation
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
-from kubeclient.rest import RestClient
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.api_clients import shared_client
 from skiff.node.health.report import REQUEST_SECONDS, Result, describe_error, not_checked, settle
 from skiff.node.host.preflight import Finding
 from skiff.node.membership import node_versions
@@ -29,8 +28,8 @@ async def check_versions(node: ClusterSettings, layout: Layout, clock: Clock) ->
     try:
         async with (
             asyncio.timeout(2 * REQUEST_SECONDS),
-            RestClient(KubeConfig.load(layout.own_kubeconfig(node.role)), "skiff") as client,
-            RestClient(KubeConfig.load(layout.kubeconfigs / "kube-proxy.conf"), "skiff") as agent,
+            shared_client(KubeConfig.load(layout.own_kubeconfig(node.role))) as client,
+            shared_client(KubeConfig.load(layout.kubeconfigs / "kube-proxy.conf")) as agent,
         ):
             recorded = await node_versions.recorded_versions(client)
             nodes = (await agent.get("/api/v1/nodes")).get("items") or ()
@@ -67,7 +66,7 @@ async def check_revocations(node: ClusterSettings, layout: Layout, clock: Clock)
         return
     try:
         config = KubeConfig.load(layout.super_admin_kubeconfig)
-        async with asyncio.timeout(2 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
+        async with asyncio.timeout(2 * REQUEST_SECONDS), shared_client(config) as client:
             revoked = await revocation.read_merged(client, layout)
             remaining = await revocation.remaining_nodes(client, revoked)
     except failures(KubeConfigError) as error:
@@ -87,7 +86,7 @@ async def check_revocations(node: ClusterSettings, layout: Layout, clock: Clock)
 
 async def _probe(config: KubeConfig, samples: Sequence[Revocation]) -> list[Result]:
     try:
-        async with RestClient(config, "skiff") as client:
+        async with shared_client(config) as client:
             enforced = [await revocation.is_enforced(client, entry) for entry in samples]
     except httpx.ConnectError:
         return []  # `check_apiservers` reports it

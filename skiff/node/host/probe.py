@@ -3,9 +3,11 @@
 import asyncio
 import ssl
 from pathlib import Path
+from urllib.parse import urlsplit
 
-import httpx
+import h11
 
+from component_base.http1_messages import GetRequest
 from skiff.node.config.component_processes import Probe
 
 CONNECT_SECONDS = 2.0
@@ -30,11 +32,24 @@ class ReadinessProber:
             if status == 401 and probe.client is not None:
                 status = await _get(probe, probe.client)
             return status == 200
-        except (OSError, httpx.HTTPError, TimeoutError):
+        except (OSError, h11.ProtocolError, TimeoutError):
             return False
 
 
 async def _get(probe: Probe, certificate: tuple[Path, Path] | None) -> int:
+    url = urlsplit(probe.url)
+    tls = _tls_context(probe, certificate) if url.scheme == "https" else None
+    request = GetRequest(url.netloc, url._replace(scheme="", netloc="").geturl() or "/")
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        reader, writer = await asyncio.open_connection(url.hostname, url.port or (443 if tls else 80), ssl=tls)
+        try:
+            writer.write(request.encoded)
+            return await request.read_status(reader)
+        finally:
+            writer.transport.abort()  # closing TLS would wait for the peer
+
+
+def _tls_context(probe: Probe, certificate: tuple[Path, Path] | None) -> ssl.SSLContext:
     if probe.ca is not None and probe.ca.exists():
         context = ssl.create_default_context(cafile=str(probe.ca))
     else:  # Health endpoints on loopback have self-signed certificates; no secrets are sent.
@@ -43,9 +58,7 @@ async def _get(probe: Probe, certificate: tuple[Path, Path] | None) -> int:
         context.verify_mode = ssl.CERT_NONE
     if certificate is not None:
         context.load_cert_chain(*certificate)
-    # Ignore HTTP(S)_PROXY: probes are local.
-    async with httpx.AsyncClient(verify=context, timeout=TIMEOUT_SECONDS, trust_env=False) as client:
-        return (await client.get(probe.url)).status_code
+    return context
 
 
 async def accepts_connections(host: str, port: int, tls: ssl.SSLContext | None = None) -> bool:

@@ -4,10 +4,9 @@ import asyncio
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
-import httpx
-
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.lazy_httpx import httpx
 from component_base.rpc import RpcError
 from contracts.incarnation import ID_KEY, SUSPENDED_KEY
 from kubeclient.etcd3 import Member

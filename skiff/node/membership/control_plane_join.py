@@ -1,10 +1,10 @@
 """Fetches what an additional control-plane node needs to join, and takes a node out of the control plane again."""
 
-import httpx
 import msgspec
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
+from component_base.lazy_httpx import httpx
 from component_base.rpc import RpcError
 from contracts.bootstrap_tokens import PREFIX
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError

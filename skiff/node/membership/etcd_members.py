@@ -16,7 +16,6 @@ from component_base.clock import Clock, SystemClock
 from component_base.hosts import join_host_port
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.suggested_commands import shell_command
-from etcd_raft.entry import stored_member_id
 from kubeclient.etcd3 import EtcdClient, Member
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE
@@ -44,6 +43,8 @@ def peer_url(settings: ClusterSettings) -> str:
 
 def own_id(layout: Layout) -> int:
     """Returns the ID of this node's member, which need not be running, or 0 if the node has no trace of one."""
+    from etcd_raft.entry import stored_member_id  # lazy: health checks need only the client
+
     stored = filter(None, map(stored_member_id, node_state.wal_segments(layout)))
     return next(stored, 0) or int(node_state.load(layout).etcd_member_id or "0", 16)
 

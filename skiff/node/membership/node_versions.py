@@ -3,12 +3,12 @@
 Versions are compared by their sources: a clone may have changed without a new number.
 """
 
+import os
 import sys
 from pathlib import Path
 
-import httpx
-
 from apimachinery.errors import StatusError
+from component_base.lazy_httpx import httpx
 from component_base.source_version import source_files, source_hash
 from contracts.pod_network import PEER_PREFIX
 from kubeclient.kubeconfig import KubeConfig
@@ -27,7 +27,7 @@ def running_version(layout: Layout) -> str:
     """Returns the version of the running components; "" if they differ, or if the sources changed after they
     started.
     """
-    last_modified = max(path.stat().st_mtime for path in source_files())
+    last_modified = max(map(os.path.getmtime, source_files()))
     components = [process for process in status.processes(layout.status) if process.argv[1:2] == ["-m"]]
     up_to_date = [process.argv[0] == sys.executable and process.since > last_modified for process in components]
     return source_hash() if components and all(up_to_date) else ""
@@ -35,7 +35,7 @@ def running_version(layout: Layout) -> str:
 
 def outdated(layout: Layout) -> list[str]:
     """Returns the components of this installation that were started before its sources changed, as by `git pull`."""
-    last_modified = max(path.stat().st_mtime for path in source_files())
+    last_modified = max(map(os.path.getmtime, source_files()))
     running = [process for process in status.processes(layout.status) if status.is_running(process.pid, process.argv)]
     components = [process for process in running if Path(process.argv[0]).parent == Path(sys.executable).parent]
     return [process.name for process in components if process.since < last_modified]

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import httpx
 import msgspec
 import yaml
 from cryptography import x509
@@ -26,6 +25,7 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.durability import write_private
 from component_base.hosts import join_host_port
+from component_base.lazy_httpx import httpx
 from component_base.pki import spki_hash
 from component_base.suggested_commands import shell_command
 from contracts import addons

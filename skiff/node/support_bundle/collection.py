@@ -123,7 +123,7 @@ def _jobs(layout: Layout, clock: Clock, role: str, timeout: float) -> list[tuple
 
 def _vocabulary() -> Iterator[Part]:
     words = set(WORD.findall(" ".join([TOOL_WORDS, *map(os.strerror, errno.errorcode)]).lower()))
-    for path in source_files():
+    for path in map(Path, source_files()):
         words.update(WORD.findall(f"{path} {path.read_text(errors='replace')}".lower()))
     yield Part(words=list(words))
 

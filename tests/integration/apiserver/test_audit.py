@@ -245,3 +245,11 @@ def test_dashboard_diagnostics_are_audited_as_the_user(audit_log: Log, client: h
     (event,) = [event for event in audit_log.events() if event["requestURI"] == "/api/v1/nodes/diagnosed"]
     assert (event["user"]["username"], event["impersonatedUser"]["username"]) == ("alice", "bob")
     assert (event["userAgent"], event["sourceIPs"]) == ("skiff-dashboard", ["127.0.0.1"])
+
+
+def test_the_safeguards_can_be_read_without_the_other_metrics(audit_log: Log, client: httpx.Client) -> None:
+    client.get("/apis", headers=marked("safeguards"))
+    audit_log.of("safeguards")
+    text = client.get("/metrics", params={"name[]": "skiff_safeguard_failed"}).text
+    assert 'skiff_safeguard_failed{safeguard="audit"' in text
+    assert "apiserver_audit_event_total" not in text

@@ -9,7 +9,9 @@ import pytest
 
 from apimachinery.errors import StatusError
 from diagnostics.client import Reader
-from diagnostics.why import Diagnosis, collector, diagnose, summarize
+from diagnostics.why import collector
+from diagnostics.why.collector import diagnose, summarize
+from diagnostics.why.model import Diagnosis
 from kubeclient.rest import RestResponse
 from tests.unit.diagnostics.why.test_rules import NOW, crashing, event, pod, waiting
 

@@ -7,7 +7,6 @@ import pytest
 import yaml
 
 from diagnostics.trace.model import Hop, blocked, conclude
-from diagnostics.why import Diagnosis
 from diagnostics.why.evidence import (
     Collected,
     ExecQuery,
@@ -18,6 +17,7 @@ from diagnostics.why.evidence import (
     LogQuery,
     TraceQuery,
 )
+from diagnostics.why.model import Diagnosis
 from diagnostics.why.rules import evaluate
 from tests.unit.diagnostics.why.test_rules import NOW, RUNC, crashing, event, pod, waiting, why
 

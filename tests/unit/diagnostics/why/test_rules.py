@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from diagnostics.client import UnavailableError
-from diagnostics.why import Diagnosis
 from diagnostics.why.evidence import Collected, GetQuery, ListQuery, LogQuery
+from diagnostics.why.model import Diagnosis
 from diagnostics.why.rules import evaluate
 
 NOW = 1767322800.0  # 2026-01-02T03:00:00Z

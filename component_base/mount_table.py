@@ -28,6 +28,16 @@ def find_mount(path: str, mountinfo: str) -> tuple[str, list[str]]:
     return best, options
 
 
+def mounts_of(path: str, mountinfo: str, with_submounts: bool) -> list[tuple[str, list[str]]]:
+    """Returns the mount point and fields of the topmost mount that has a path, and optionally of those below it."""
+    holder, _ = find_mount(path, mountinfo)
+    return [
+        (point, fields)
+        for point, fields in dict(_parse_mountinfo(mountinfo)).items()
+        if point == holder or (with_submounts and point.startswith(path + "/"))
+    ]
+
+
 def filesystem_type(path: str, mountinfo: str) -> str:
     """Returns the type of the filesystem that has a path, such as `ext4` or `fuse.sshfs`."""
     point, _ = find_mount(path, mountinfo)

@@ -7,6 +7,7 @@ a restarted kubelet continues with them. Only entries of the volumes directory t
 import asyncio
 import errno
 import logging
+import math
 import os
 from collections.abc import Callable
 from functools import partial
@@ -15,6 +16,7 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.clock_steps import ClockMonitor
+from component_base.disk_activity import DAY_SECONDS, PollGate
 from component_base.durability import sync_directory
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.tasks import wait_for_first
@@ -49,8 +51,12 @@ class LocalProvisioner:
         mounter: MountOperations,
         in_use: Callable[[str], bool],
         sized: SizedRequests,
+        kubelet_root: Path | None = None,
     ) -> None:
-        """`in_use` returns whether a pod of this node uses the directory at this path."""
+        """`in_use` returns whether a pod of this node uses the directory at this path.
+
+        If the volumes are on another disk than `kubelet_root`, that is not polled while it is idle.
+        """
         self.volumes_dir = volumes.directory
         self._volumes = volumes
         self._node = node
@@ -59,6 +65,7 @@ class LocalProvisioner:
         self._mounter = mounter
         self._in_use = in_use
         self._sized = sized
+        self._new_gate = partial(PollGate, volumes.directory, kubelet_root or volumes.directory, clock)
         self._requests: dict[str, str] = {}
         self._in_progress: set[str] = set()
         self._wake = asyncio.Event()
@@ -98,8 +105,12 @@ class LocalProvisioner:
 
     async def publish_volumes(self) -> None:
         """Keeps the Node's list of stored volumes current, until cancelled."""
+        disk = self._new_gate()
+        annotations: dict[str, str | None] = {}
         while True:
             await wait_for_first(self._published_changed.wait(), self._clock.sleep(PUBLISH_PERIOD))
+            if await run_isolated(self.volumes_dir, disk.is_idle) and await self._is_published(annotations):
+                continue
             self._published_changed.clear()
             annotations = await self._list_volumes()
             if annotations and self._published not in (None, annotations):
@@ -108,6 +119,12 @@ class LocalProvisioner:
                 except failures() as error:
                     log.warning("cannot publish the list of volumes: %s", error)
                 await self._clock.sleep(RETRY)  # another kubelet with this node's name would undo it at once
+
+    async def _is_published(self, annotations: dict[str, str | None]) -> bool:
+        """Returns whether the Node has these annotations, and only a change on the disk could outdate them."""
+        if self._published_changed.is_set() or self._published != annotations:
+            return False
+        return annotations[POOL_ANNOTATION] is not None or await self._sized.report() is None
 
     async def _list_volumes(self) -> dict[str, str | None]:
         """Returns the annotations with the volumes, their copies and the pool; none if the disk is unreadable."""
@@ -145,10 +162,26 @@ class LocalProvisioner:
             return is_expired or (self._takes_disk_space(entry) and self._volumes.is_disk_low())
 
         await run_isolated(monitor, monitor.observe)  # a new node has no earlier reading
+        disk = self._new_gate()
+        next_purge = -math.inf
         while True:
             await self._clock.sleep(PURGE_PERIOD)
             history = await run_isolated(monitor, monitor.observe)
+            if await run_isolated(self, disk.is_idle) and history.accepted_time < next_purge:
+                continue
             await self._purge(partial(is_due, history.accepted_time))
+            daily_check = (history.accepted_time // DAY_SECONDS + 1) * DAY_SECONDS
+            next_purge = min(daily_check, await run_isolated(self, self._next_purge, retention))
+
+    def _next_purge(self, retention: float) -> float:
+        """Returns the Unix time from which there may be something to remove, if the disk does not change. Blocks."""
+        try:
+            if any(copies.work.exists() for copies in volume_copies.list_all(self._volumes)):
+                return -math.inf  # its transfer may be killed
+            expiring = [entry for entry in self._volumes.trashed() if not volume_copies.is_kept(self._volumes, entry)]
+        except OSError:
+            return -math.inf
+        return min((entry.time + retention for entry in expiring), default=math.inf)
 
     def _takes_disk_space(self, entry: TrashedVolume) -> bool:
         """An image takes only space in the pool, whose driver purges it when that is needed."""

@@ -1,6 +1,5 @@
 """Runs the checks of `skiff status` unattended, and builds this node's report."""
 
-import shutil
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -12,7 +11,8 @@ from component_base.durability import atomic_write
 from contracts.problems import Disk, NodeReport, Problem
 from skiff.alerts import aggregation
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import isolation, registry, volume_usage
+from skiff.node.health import idle_disks, isolation, registry, volume_usage
+from skiff.node.health.disks import space_of
 from skiff.node.host import storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.pki import certificates
@@ -27,6 +27,11 @@ Passed = dict[str, tuple[float, list[Finding]]]
 
 def run(node: ClusterSettings, layout: Layout, clock: Clock, with_cluster: bool) -> tuple[NodeReport, list[Problem]]:
     """Returns this node's report and, if `with_cluster` is set, the problems that cluster-wide checks have found."""
+    with idle_disks.spared(clock.now()):
+        return _run(node, layout, clock, with_cluster)
+
+
+def _run(node: ClusterSettings, layout: Layout, clock: Clock, with_cluster: bool) -> tuple[NodeReport, list[Problem]]:
     now = clock.now()
     volumes = volume_usage.measure(layout, clock, USAGE_MAX_AGE_SECONDS, USAGE_SECONDS)
     scopes = ("node", "cluster") if with_cluster else ("node",)
@@ -39,7 +44,7 @@ def run(node: ClusterSettings, layout: Layout, clock: Clock, with_cluster: bool)
         ("disks", partial(_disks, layout)),
         ("certificates", partial(_certificates, layout, clock)),
     ]
-    disks, expiries = isolation.run_jobs(jobs, INVENTORY_SECONDS)
+    disks, expiries = isolation.run_jobs(jobs, INVENTORY_SECONDS, serial_seconds=isolation.SERIAL_SECONDS)
     report = NodeReport(
         checkedAt=now,
         problems=aggregation.merge(aggregation.from_findings(own, node.node_name, now))[: aggregation.MAX_PROBLEMS],
@@ -59,7 +64,10 @@ def _run_due(checks: list[registry.Check], layout: Layout, clock: Clock) -> list
     periods = {check.subject: check.period for check in checks}
     passed = {name: entry for name, entry in passed.items() if 0 <= now - entry[0] < periods.get(name, 0)}
     due = [check for check in checks if check.subject not in passed]
-    findings = registry.run_checks(layout, clock, CHECK_SECONDS, lambda _: None, checks=due).findings
+    report = registry.run_checks(
+        layout, clock, CHECK_SECONDS, lambda _: None, checks=due, serial_seconds=isolation.SERIAL_SECONDS
+    )
+    findings = report.findings
     findings += [note for _, notes in passed.values() for note in notes]
     for check in due:
         remarks = [finding for finding in findings if finding.check == check.subject and not finding.ok]
@@ -73,10 +81,9 @@ def _run_due(checks: list[registry.Check], layout: Layout, clock: Clock) -> list
 def _disks(layout: Layout) -> Iterator[Disk]:
     seen = set()
     for directory in storage_checks.data_directories(layout):
-        if directory.exists() and (device := directory.stat().st_dev) not in seen:
-            seen.add(device)
-            usage = shutil.disk_usage(directory)
-            yield Disk(str(directory), usage.total, usage.free)
+        if (space := space_of(directory, layout)) and space.device not in seen:
+            seen.add(space.device)
+            yield Disk(str(directory), space.total, space.free)
 
 
 def _certificates(layout: Layout, clock: Clock) -> Iterator[tuple[str, float]]:

@@ -1,8 +1,11 @@
 """What a node itself knows about its backups, for `skiff status` and `skiff doctor`."""
 
+import math
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
 
 from component_base.file_locks import file_lock
 from contracts.incarnation import RESUME_COMMAND
@@ -10,6 +13,7 @@ from kinds.parts import ages
 from skiff.backup import attempts, credentials, file_destination, legacy_schedule, repository_check
 from skiff.node.config import backup_schedule
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health import idle_disks
 from skiff.node.host.preflight import Finding
 from skiff.node.supervisor import launch, status
 
@@ -41,6 +45,12 @@ def attempt_findings(subject: str, attempt: attempts.Attempt, interval: float) -
     return [Finding(subject, False, f"the last attempt failed: {problem}", hint) for problem in attempt.problems]
 
 
+def _inspect_files(layout: Layout, files: backup_schedule.BackupSchedule) -> tuple[list[float], str]:
+    """Returns the times of the backup files, and why no more may be written, or ""."""
+    times = [time for time, _ in backup_schedule.list_backups(files, math.inf)]
+    return times, file_destination.problem(layout, files)
+
+
 def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Finding]:
     """Checks whether each of the node's backup schedules has produced a recent backup, and yields the results for
     `skiff status` and `skiff doctor`.
@@ -59,9 +69,11 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
         return Finding(subject, not is_overdue, detail, "a backup is overdue; `skiff logs supervisor` shows why")
 
     if files := config.backup_schedule(layout):
-        last = max((time for time, _ in backup_schedule.list_backups(files, now)), default=0.0)
+        read = partial(_inspect_files, layout, files)
+        times, problem = idle_disks.cached(layout, "backup-files", Path(files.folder), read, tuple[list[float], str])
+        last = max((time for time in times if time <= now), default=0.0)
         attempt = attempts.last(layout, "files")
-        if not attempt.was_suspended and (problem := file_destination.problem(layout, files)):
+        if not attempt.was_suspended and problem:
             yield Finding("datastore backups", False, problem, file_destination.HINT)
         elif findings := attempt_findings("datastore backups", attempt, files.every_seconds):
             yield from findings
@@ -81,7 +93,8 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
     yield from legacy_schedule.findings(config, layout)
     for location, access in credentials.repositories(layout).items():
         state = repository_check.load(layout, access)
-        if state.is_used and not os.path.exists(os.path.join(location, "config")):
+        exists = partial(os.path.exists, os.path.join(location, "config"))
+        if state.is_used and not idle_disks.cached(layout, "repository", Path(location), exists, bool):
             yield Finding("volume backups", False, f"{location} has no repository", "mount its disk")
         elif state.has_missing_data:
             hint = "no space is freed until they expire; see Damaged repositories in docs/backup.md"

@@ -2,6 +2,8 @@
 
 import asyncio
 import logging
+import os
+from contextlib import suppress
 from pathlib import Path
 
 from component_base import logs
@@ -9,6 +11,7 @@ from component_base.clock import SystemClock
 from component_base.flags import FlagSet, FlagValues, fail
 from component_base.grpcio.server import serve_unix
 from component_base.isolated_io import run_isolated
+from component_base.linux import watch_directories
 from component_base.tasks import run_service, run_until
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from skiff.sized_volumes import pool_file
@@ -38,7 +41,18 @@ async def _clean_up(pool: Pool) -> None:
             await run_isolated(pool, pool.clean_up)
         except OSError as error:
             log.warning("cannot clean up the pool: %s", error)
+        with suppress(OSError):  # without inotify, it polls
+            await _wait_for_work(pool)
         await SystemClock().sleep(CLEANUP_SECONDS)
+
+
+async def _wait_for_work(pool: Pool) -> None:
+    """Waits while the work directory is empty and the pool stays mounted, without waking its disk. Raises OSError."""
+    changed = asyncio.Event()
+    await run_isolated(pool, pool.store.pool_work.stat)  # so that adding the watch does not wait for the disk
+    with watch_directories(pool.store.pool_work, changed.set):
+        if not await run_isolated(pool, os.listdir, pool.store.pool_work):
+            await changed.wait()
 
 
 async def serve(values: FlagValues, stop: asyncio.Event) -> int:

@@ -36,6 +36,7 @@ ASKED_FOR = {
     "SKIFF_TEST_UNRELIABLE_STORAGE": "test_unreliable_storage.py",
     "SKIFF_TEST_HARDENED": "test_profile.py",
     "SKIFF_TEST_HEALTH": "test_health.py",
+    "SKIFF_TEST_IDLE_DISKS": "test_idle_disks.py",
     "SKIFF_TEST_IMPORT": "test_import.py",
     "SKIFF_TEST_CLOUD_INIT": "test_cloud_init.py",
     "SKIFF_TEST_CSI": "test_csi_drivers.py",

@@ -18,11 +18,11 @@ from contracts.volumes import VOLUMES
 from kinds.parts import ages
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
-from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import DIVERGED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from skiff.backup import inventory
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import backup_coverage, cluster_backups
+from skiff.node.health import backup_coverage, cluster_backups, idle_disks
+from skiff.node.health.api_clients import shared_client
 from skiff.node.health.report import REQUEST_SECONDS, describe_error, not_checked
 from skiff.node.host import storage_checks
 from skiff.node.host.preflight import Finding
@@ -36,6 +36,10 @@ MIN_STALE_SECONDS = 600.0
 def check_diverged_copies(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
     """Reminds the owner of this node's copies that never expire."""
     store = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+    yield from idle_disks.cached(layout, "diverged", store.directory, lambda: list(_diverged(store)), list[Finding])
+
+
+def _diverged(store: LocalPathVolumeStore) -> Iterator[Finding]:
     for entry in store.trashed():
         if entry.reason == DIVERGED:
             detail = f"{entry.path} may have writes that PVC {store.claim(entry.volume)} lacks"
@@ -49,7 +53,7 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
     paths = "/api/v1/nodes", VOLUMES, "/api/v1/pods?fieldSelector=spec.nodeName%3D", api.SCHEDULES, api.BACKUPS
     try:
         config = KubeConfig.load(layout.super_admin_kubeconfig)
-        async with asyncio.timeout(3 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
+        async with asyncio.timeout(3 * REQUEST_SECONDS), shared_client(config) as client:
             nodes, volumes, pods, planned, backups = [(await client.find(p) or {}).get("items", []) for p in paths]
             lost = (await client.find(f"{MANIFESTS}?labelSelector={LOST_LABEL}") or {}) if planned else {}
             is_suspended = SUSPENDED_KEY in ((await client.find(CONFIG_MAP) or {}).get("data") or {})

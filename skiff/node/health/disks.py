@@ -1,5 +1,6 @@
 """Checks that the filesystems with this node's data have room and accept writes."""
 
+import errno
 import math
 import os
 import shutil
@@ -9,10 +10,14 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+import msgspec
+
+from component_base import mount_table
 from component_base.clock import Clock
-from kubelet.volumes.local_path_store import LocalPathVolumeStore
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import isolation, volume_usage
+from skiff.node.health import idle_disks, isolation, volume_usage
+from skiff.node.health.idle_disks import Observation
 from skiff.node.host import storage_checks
 from skiff.node.host.preflight import Finding
 
@@ -21,14 +26,27 @@ MIN_FREE_FRACTION = 0.15
 WRITE_SECONDS = 15.0
 USAGE_SECONDS = 10.0
 USAGE_MAX_AGE_SECONDS = 100.0
+#: The last effects of a test write reach the disk much later if vm.dirty_expire_centisecs is raised, as for laptops.
+#: They must not count as a reason for the next one.
+OWN_WRITE_SECONDS = 1800.0
+
+
+class Space(msgspec.Struct):
+    """The device number of a filesystem, and its size and free part in bytes and inodes."""
+
+    device: int
+    total: int
+    free: int
+    inodes: int
+    free_inodes: int
 
 
 def check_disks(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
     """Yields one finding per filesystem, or two if only some of its directories accept writes."""
     directories = [*storage_checks.data_directories(layout), layout.logs]
-    jobs = [(f"disk of {directory}", partial(_inspect, directory)) for directory in directories]
+    jobs = [(f"disk of {directory}", partial(_inspect, directory, layout, clock)) for directory in directories]
     seen = set()
-    outcomes = isolation.run_jobs(jobs, WRITE_SECONDS)
+    outcomes = isolation.run_jobs(jobs, WRITE_SECONDS, serial_seconds=isolation.SERIAL_SECONDS)
     volumes_device = outcomes[directories.index(storage_checks.volumes_directory(layout))].items[:1]
     for (subject, _), outcome in zip(jobs, outcomes, strict=True):
         device = outcome.items[0] if outcome.items else subject
@@ -52,10 +70,13 @@ def _with_largest_volumes(finding: Finding, layout: Layout, clock: Clock) -> Fin
     usages = volume_usage.measure(layout, clock, USAGE_MAX_AGE_SECONDS, USAGE_SECONDS)
     # One that could not be measured in time has very many files.
     sizes = {name: math.inf if usage.usedBytes is None else usage.usedBytes for name, usage in usages.items()}
-    sizes = {name: size for name, size in sizes.items() if not store.image_of(store.directory / name)}
+    claims = idle_disks.cached(
+        layout, "claims", store.directory, partial(_standard_claims, store), dict[str, ClaimRecord]
+    )
+    sizes = {name: size for name, size in sizes.items() if name in claims}
     largest = []
     for name in sorted(sizes, key=sizes.__getitem__, reverse=True)[:3]:
-        claim = store.claim(name)
+        claim = claims[name]
         size = "not measured" if math.isinf(sizes[name]) else f"{sizes[name] / 1024**2:,.0f} MiB"
         largest.append(f"{claim} ({size}, requested {claim.size})" if claim.name else f"{name} ({size})")
     if not largest:
@@ -64,22 +85,67 @@ def _with_largest_volumes(finding: Finding, layout: Layout, clock: Clock) -> Fin
     return replace(finding, detail=detail, hint=f"{finding.hint}; `skiff volumes list` shows all volumes")
 
 
-def _inspect(directory: Path) -> Iterator[int | Finding]:
-    """Yields the directory's device number, then a finding. Any step may block forever."""
-    if not directory.exists():
+def _standard_claims(store: LocalPathVolumeStore) -> dict[str, ClaimRecord]:
+    return {name: store.claim(name) for name in store.names() if not store.image_of(store.directory / name)}
+
+
+def space_of(directory: Path, layout: Layout) -> Space | None:
+    """Returns None if the directory does not exist. May block forever."""
+
+    def read() -> Space | None:
+        if not directory.exists():
+            return None
+        usage, inodes = shutil.disk_usage(directory), os.statvfs(directory)
+        return Space(directory.stat().st_dev, usage.total, usage.free, inodes.f_files, inodes.f_favail)
+
+    return idle_disks.cached(layout, "space", directory, read, Space | None)
+
+
+def _test_write(directory: Path, device: int, layout: Layout, clock: Clock) -> None:
+    """Raises OSError or blocks unless a directory accepts writes. An idle disk gets a real one only once a day."""
+    disk = idle_disks.load(layout, "writable", directory, Observation)
+    if disk and disk.is_current():
+        _request_write_access(disk.activity.real_path)
         return
-    yield directory.stat().st_dev
-    usage = shutil.disk_usage(directory)
-    free = usage.free / usage.total if usage.total else 1.0
-    detail = f"{free:.0%} free, {usage.free / 1024**3:.1f} GiB"
-    inodes = os.statvfs(directory)
-    if inodes.f_files and inodes.f_favail / inodes.f_files < min(free, MIN_FREE_FRACTION):
-        free = inodes.f_favail / inodes.f_files
-        detail = f"{free:.0%} of the inodes are free"
-    is_full = free < MIN_FREE_FRACTION / 10
-    if not is_full:
+    disk = Observation.of(layout, directory, with_submounts=False)
+    last_write = idle_disks.load(layout, "test-write", str(device), float) or 0.0
+    if disk.can_sleep and abs(clock.now() - last_write) < OWN_WRITE_SECONDS:
+        _request_write_access(disk.activity.real_path)
+    else:
         with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
             file.write(b"\0")
             os.fdatasync(file.fileno())
+        last_write = clock.now()
+    if disk.can_sleep:
+        idle_disks.save(layout, "test-write", str(device), last_write)
+        idle_disks.save(layout, "writable", directory, disk)
+
+
+def _request_write_access(real_path: str) -> None:
+    """Without any I/O, blocks on a frozen filesystem, and raises OSError on a read-only or aborted one."""
+    mounts = mount_table.read()
+    point, _ = mount_table.find_mount(real_path, mounts)
+    if {"emergency_ro", "shutdown"}.intersection(mount_table.file_system_options(point, mounts)):  # ext4
+        raise OSError(errno.EROFS, "the kernel has stopped all writes after an error", point)
+    try:
+        os.removexattr(point, "skiff.none")  # Linux takes write access before it rejects the unknown namespace
+    except OSError as error:
+        if error.errno in (errno.EROFS, errno.EIO):
+            raise
+
+
+def _inspect(directory: Path, layout: Layout, clock: Clock) -> Iterator[int | Finding]:
+    """Yields the directory's device number, then a finding. Any step may block forever."""
+    if (usage := space_of(directory, layout)) is None:
+        return
+    yield usage.device
+    free = usage.free / usage.total if usage.total else 1.0
+    detail = f"{free:.0%} free, {usage.free / 1024**3:.1f} GiB"
+    if usage.inodes and usage.free_inodes / usage.inodes < min(free, MIN_FREE_FRACTION):
+        free = usage.free_inodes / usage.inodes
+        detail = f"{free:.0%} of the inodes are free"
+    is_full = free < MIN_FREE_FRACTION / 10
+    if not is_full:
+        _test_write(directory, usage.device, layout, clock)
     hint = "free some space: disk pressure evicts pods, and a full disk blocks datastore writes"
     yield Finding(f"disk of {directory}", free > MIN_FREE_FRACTION, detail, hint, fatal=is_full)

@@ -12,6 +12,7 @@ from component_base.pki import LEAF_DAYS
 from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
 from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout
+from skiff.node.health import idle_disks
 from skiff.node.host import fallback_address, node_ip, preflight, storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.node.membership import node_versions
@@ -32,7 +33,10 @@ def inspect_node(layout: Layout) -> Iterator[Finding]:
     Works even if the settings file is missing.
     """
     try:
-        storage_checks.check(layout)
+        storage_checks.check_mounts(layout)
+        storage_checks.check_state(layout)
+        volumes = storage_checks.volumes_directory(layout)
+        idle_disks.cached(layout, "data", volumes, lambda: storage_checks.check_volumes(layout), None)
     except CommandError as error:
         yield Finding("data", False, "this node cannot start", str(error))
     if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):

@@ -3,16 +3,39 @@
 import shutil
 from collections.abc import Iterator
 
+import msgspec
+
 from component_base.clock import Clock
 from component_base.suggested_commands import shell_command
 from contracts.sized_volumes import format_size
-from kubelet.volumes.local_path_store import pod_mount_points
+from kubelet.volumes.local_path_store import ClaimRecord, pod_mount_points
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health import idle_disks
 from skiff.node.host.preflight import Finding
 from skiff.sized_volumes import pool_file
+from skiff.sized_volumes.pool import Pool
 
 SUBJECT = "pool"
 NEARLY_FULL = 0.9
+
+
+class _Contents(msgspec.Struct):
+    available: int
+    size: int
+    #: By `sized` volume.
+    claims: dict[str, ClaimRecord]
+    #: The volumes without an image.
+    missing: list[str]
+
+
+def _read(pool: Pool) -> _Contents | None:
+    """Returns None if the pool is not mounted."""
+    store = pool.store
+    if not store.has_pool():
+        return None
+    claims = {name: store.claim(name) for name in store.names() if store.image_of(store.directory / name)}
+    missing = [name for name in claims if not store.has_data(store.directory / name)]
+    return _Contents(pool.available(), pool.size(), claims, missing)
 
 
 def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
@@ -20,24 +43,23 @@ def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Findi
         return
     pool, file = pool_file.pool_of(layout), node.pool_path(layout)
     store = pool.store
-    if not store.has_pool():
+    contents = idle_disks.cached(layout, "pool", store.directory, lambda: _read(pool), _Contents | None)
+    if contents is None:
         if pool_file.has_failed(pool.directory):
             yield Finding(SUBJECT, False, f"the kernel has shut down {file} after an error", pool_file.HOW_TO_REMOUNT)
         else:
             yield Finding(SUBJECT, False, f"{file} is not mounted", "see `skiff logs csi_driver`")
         return
-    if pool_file.is_sparse(file):
+    if idle_disks.cached(layout, "pool-file", file, lambda: pool_file.is_sparse(file), bool):
         detail = f"{file} is no longer preallocated, so writes to its volumes fail if its disk fills up"
         yield Finding(SUBJECT, False, detail, "free some space on that disk, and run `skiff up`", False)
-    available = pool.available()
-    yield Finding(SUBJECT, True, f"{format_size(available)} of {format_size(pool.size())} can still be reserved")
-    for name in store.names():
-        live, claim = store.directory / name, store.claim(name)
-        if not store.image_of(live):
-            continue
+    yield Finding(
+        SUBJECT, True, f"{format_size(contents.available)} of {format_size(contents.size)} can still be reserved"
+    )
+    for name, claim in contents.claims.items():
         # One subject for each namespace, since each is notified only once.
         subject = f"sized volumes in {claim.namespace or 'no namespace'}"
-        if not store.has_data(live):
+        if name in contents.missing:
             command = shell_command("skiff restore", "--pvc", claim, "--repository", "...")
             hint = f"restore it with `{command}`"
             yield Finding(subject, False, f"the image of PVC {claim} is missing from the pool", hint)

@@ -1,48 +1,118 @@
-"""Measures how much each `standard` or `sized` volume holds. Results are cached, since that visits every file."""
+"""Measures how much each `standard` or `sized` volume holds. Results are cached, since that visits every file.
 
+Volumes that take too long for a round of checks are left to `python -m skiff.node.health.volume_usage STATE_DIR`,
+which the supervisor starts when `Layout.volume_usage_request` exists.
+"""
+
+import os
 import shutil
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
+from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
-from component_base.clock import Clock
-from component_base.durability import atomic_write
+from component_base.clock import Clock, SystemClock
+from component_base.file_locks import file_lock
 from component_base.safe_paths import disk_usage
 from contracts.problems import VolumeUsage
 from kubelet.volumes.local_path_store import LocalPathVolumeStore, pod_mount_points
 from skiff.node.config.settings import Layout
-from skiff.node.health import isolation
+from skiff.node.health import idle_disks, isolation
+from skiff.node.health.idle_disks import Observation
 from skiff.node.host import storage_checks
 
-#: A volume with too many files to count is not tried again for this long.
-RETRY_SECONDS = 3600.0
+#: A volume that takes longer is measured in the background, for up to MAX_SECONDS.
+SLOW_SECONDS, MAX_SECONDS = 5.0, 3 * 3600.0
+#: Less than a day, so that each daily check of a sleeping disk includes its volumes.
+MAX_AGE_SECONDS = 20 * 3600.0
+#: The records of the checks, and those of the background process.
+_CHECKS, _BACKGROUND = "usage", "slow-usage"
+
+
+class _Record(msgspec.Struct, frozen=True):
+    usage: VolumeUsage = msgspec.field(default_factory=lambda: VolumeUsage(None, 0.0))
+    #: When the last attempt began, and how long it took.
+    attempted_at: float = 0.0
+    seconds: float = 0.0
+    #: Whether it waits for the background process, and how often that has tried.
+    is_requested: bool = False
+    attempts: int = 0
+    disk: Observation = Observation()
+
+    def is_due(self, now: float, max_age: float) -> bool:
+        # A quick one need not wait on a disk that may soon sleep, and would then keep its old size for a day.
+        weight = self.seconds if self.disk.can_sleep else max(1.0, self.seconds)
+        return abs(now - self.attempted_at) >= min(max_age * weight, MAX_AGE_SECONDS)
 
 
 def measure(layout: Layout, clock: Clock, max_age: float, timeout: float) -> dict[str, VolumeUsage]:
-    """Returns the usage by volume. For up to `timeout` seconds, refreshes the results older than `max_age` seconds."""
-    path = layout.run / "volume-usage.json"
-    known: dict[str, VolumeUsage] = {}
-    with suppress(OSError, msgspec.DecodeError):
-        known = msgspec.json.decode(path.read_bytes(), type=dict[str, VolumeUsage])
+    """Returns the usage by volume, after refreshing old results for up to `timeout` seconds.
 
-    def walk() -> Iterator[tuple[str, VolumeUsage]]:
-        store = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
-        entries = [(name, known.get(name, VolumeUsage(None, 0.0))) for name in store.names()]
+    A result lasts `max_age` seconds for each second that it took, and as long as its disk is idle.
+    """
+    store = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+    known = _load(layout, store)
+
+    def refresh() -> Iterator[tuple[str, _Record]]:
+        names = idle_disks.cached(layout, "volumes", store.directory, store.names, list[str])
+        entries = [(name, known.get(name, _Record())) for name in names]
         yield from entries
         start = clock.monotonic()
-        for name, old in sorted(entries, key=lambda entry: entry[1].measuredAt):
-            is_due = abs(clock.now() - old.measuredAt) >= (RETRY_SECONDS if old.usedBytes is None else max_age)
-            if is_due and clock.monotonic() - start < timeout / 4:
-                yield name, VolumeUsage(None, clock.now())  # stays if the time runs out
-                yield name, VolumeUsage(_used_bytes(store, name, layout, old), clock.now())
+        for name, old in sorted(entries, key=lambda entry: entry[1].attempted_at):
+            if old.is_requested or old.disk.is_current() or clock.monotonic() - start >= timeout / 4:
+                continue
+            record = replace(old, disk=Observation.of(layout, _data_directory(store, name)))
+            is_due = record.is_due(clock.now(), max_age)
+            yield name, replace(record, is_requested=is_due)  # stays if the time runs out
+            if is_due and record.seconds < SLOW_SECONDS:
+                yield from _measure_volume(layout, store, clock, name, record)
 
-    (outcome,) = isolation.run_jobs([("volume usage", walk)], timeout)
-    usages = dict(outcome.items)
-    if usages != known:
-        with suppress(OSError), atomic_write(path, 0o600, durable=False) as file:
-            file.write(msgspec.json.encode(usages))
-    return usages
+    (outcome,) = isolation.run_jobs([("volume usage", refresh)], timeout)
+    records: dict[str, _Record] = dict(outcome.items)
+    if records != known and (records or not outcome.error):
+        idle_disks.save(layout, _CHECKS, store.directory, records)
+    if any(record.is_requested for record in records.values()):
+        with suppress(OSError):
+            layout.volume_usage_request.touch()
+    return {name: record.usage for name, record in records.items()}
+
+
+def measure_requested(layout: Layout, clock: Clock) -> None:
+    """Measures the volumes that `measure` has left, the quickest first."""
+    store = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+    layout.volume_usage_request.unlink(missing_ok=True)
+    records = _load(layout, store)
+    for name, old in sorted(records.items(), key=lambda entry: entry[1].seconds):
+        if old.is_requested:
+            records[name] = replace(old, attempted_at=clock.now(), seconds=MAX_SECONDS, is_requested=False)
+            job = partial(_measure_volume, layout, store, clock, name, old)
+            records.update(isolation.run_jobs([(name, job)], MAX_SECONDS)[0].items)
+            records[name] = replace(records[name], attempts=old.attempts + 1)
+            idle_disks.save(layout, _BACKGROUND, store.directory, records)
+
+
+def _load(layout: Layout, store: LocalPathVolumeStore) -> dict[str, _Record]:
+    records = idle_disks.load(layout, _CHECKS, store.directory, dict[str, _Record]) or {}
+    for name, result in (idle_disks.load(layout, _BACKGROUND, store.directory, dict[str, _Record]) or {}).items():
+        if name in records and records[name].is_requested and result.attempts > records[name].attempts:
+            records[name] = result
+    return records
+
+
+def _data_directory(store: LocalPathVolumeStore, name: str) -> Path:
+    return store.pool if store.image_of(store.directory / name) else store.directory / name
+
+
+def _measure_volume(
+    layout: Layout, store: LocalPathVolumeStore, clock: Clock, name: str, old: _Record
+) -> Iterator[tuple[str, _Record]]:
+    now, start = clock.now(), clock.monotonic()
+    usage = VolumeUsage(_used_bytes(store, name, layout, old.usage), now)
+    yield name, replace(old, usage=usage, attempted_at=now, seconds=clock.monotonic() - start, is_requested=False)
 
 
 def _used_bytes(store: LocalPathVolumeStore, name: str, layout: Layout, old: VolumeUsage) -> int:
@@ -53,3 +123,15 @@ def _used_bytes(store: LocalPathVolumeStore, name: str, layout: Layout, old: Vol
             return shutil.disk_usage(point).used
         return image.stat().st_size if old.usedBytes is None else old.usedBytes  # it does not change while unmounted
     return 0
+
+
+def main() -> None:
+    layout = Layout.of(Path(sys.argv[1]))
+    os.nice(19)
+    with file_lock(layout.locks / "volume-usage.lock", wait=False) as is_alone:  # one may be blocked on its disk
+        if is_alone:
+            measure_requested(layout, SystemClock())
+
+
+if __name__ == "__main__":
+    main()

@@ -74,9 +74,12 @@ def check_mounts(layout: Layout) -> None:
 def missing_mounts(layout: Layout) -> list[str]:
     """Returns the required mount points that are not mounted. Without a record, /etc/fstab says which are required."""
     recorded = created_resources.names(layout, created_resources.REQUIRED_MOUNT)
-    required = [point for point in recorded if not _is_deleted_volume(layout, Path(point))]
+    unmounted = set(recorded) - set(mount_table.storage_mount_points(mount_table.read()))
+    required = [point for point in unmounted if not _is_deleted_volume(layout, Path(point))]
     if not created_resources.exists(layout):
         required = _holding_data(layout, mount_table.fstab_mount_points(read_text_or_empty(FSTAB)))
+    if not required:  # looking at the directories would wake their disks
+        return []
     return sorted(set(required) - set(_data_mounts(layout, required)))
 
 

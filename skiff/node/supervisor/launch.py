@@ -236,10 +236,14 @@ def health_check_command(layout: Layout) -> list[str]:
     return list(subprocesses.supervised_python_command("skiff", *arguments))
 
 
+def volume_usage_command(layout: Layout) -> list[str]:
+    return list(subprocesses.supervised_python_command("skiff.node.health.volume_usage", str(layout.state)))
+
+
 def find_health_checks(layout: Layout) -> list[int]:
     """Returns the processes of the periodic health checks, including forked ones."""
-    expected = health_check_command(layout)[1:]
-    return status.find(lambda argv: argv[1:] == expected)
+    expected = health_check_command(layout)[1:], volume_usage_command(layout)[1:]
+    return status.find(lambda argv: argv[1:] in expected)
 
 
 def _find_supervisors(layout: Layout) -> list[int]:

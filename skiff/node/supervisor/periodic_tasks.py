@@ -51,6 +51,7 @@ def create_background_tasks(
     tasks = [
         renew_daily(layout, clock),
         check_health(layout, clock),
+        measure_large_volumes(layout, clock),
         restart_on_failure(partial(record_running_time, layout, clock), "clock history", clock),
         credential_watch.run(node, layout, clock),
         addon_watch.run(node, layout, clock, partial(_run_skiff, layout, "up", "--no-kubeconfig", "--no-wait")),
@@ -84,19 +85,32 @@ async def check_health(layout: Layout, clock: Clock) -> None:
     await clock.sleep(problems.INTERVAL_SECONDS / 2)
     while True:
         due = clock.monotonic() + problems.INTERVAL_SECONDS
-        child = None
-        try:
-            child = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL, start_new_session=True)
-            set_oom_score_adj(child.pid, 0)
-            async with asyncio.timeout(problems.STALE_SECONDS):
-                await child.wait()
-        except OSError as error:
-            log.warning("`skiff alerts check` did not finish: %r", error)
-        finally:
-            if child and child.returncode is None:
-                with suppress(ProcessLookupError):
-                    os.killpg(child.pid, signal.SIGKILL)
+        await _run_check("`skiff alerts check`", command, problems.STALE_SECONDS)
         await clock.sleep(max(RETRY_SECONDS, due - clock.monotonic()))
+
+
+async def measure_large_volumes(layout: Layout, clock: Clock) -> None:
+    """Measures the volumes that take too long for a round of health checks, when such a round requests it."""
+    while True:
+        await clock.sleep(problems.INTERVAL_SECONDS)
+        if layout.volume_usage_request.exists():
+            await _run_check("measuring the volumes", launch.volume_usage_command(layout), DAY_SECONDS)
+
+
+async def _run_check(title: str, command: list[str], timeout: float) -> None:
+    """Runs a command, and kills it with its children after `timeout` seconds or when cancelled."""
+    child = None
+    try:
+        child = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL, start_new_session=True)
+        set_oom_score_adj(child.pid, 0)
+        async with asyncio.timeout(timeout):
+            await child.wait()
+    except OSError as error:
+        log.warning("%s did not finish: %r", title, error)
+    finally:
+        if child and child.returncode is None:
+            with suppress(ProcessLookupError):
+                os.killpg(child.pid, signal.SIGKILL)
 
 
 async def apply_manifests(layout: Layout, clock: Clock) -> None:
@@ -168,10 +182,13 @@ async def back_up(files: backup_schedule.BackupSchedule, layout: Layout, clock: 
     if delay:
         await clock.sleep(delay)
     last_attempt = float("-inf")
+    due = 0.0
     while True:
         now = clock.now()
+        if not 0 < due - now <= files.every_seconds:  # listing the files in between would wake their disk
+            due = backup_schedule.next_time(files, now)
         elapsed = clock.monotonic() - last_attempt
-        remaining = max(backup_schedule.next_time(files, now) - now, files.every_seconds / 10 - elapsed)
+        remaining = max(due - now, files.every_seconds / 10 - elapsed)
         if remaining <= 0:
             last_attempt = clock.monotonic()
             await _run_skiff(layout, "backup", "write-scheduled-file")

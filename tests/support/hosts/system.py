@@ -57,7 +57,9 @@ class System:
     /opt and /usr/local are copy-on-write too.
     """
 
-    def __init__(self, directory: Path, logs: Path | None = None, disks: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, directory: Path, logs: Path | None = None, disks: Mapping[str, str] | None = None, inodes: int = 100_000
+    ) -> None:
         self.directory = directory
         self.logs = logs or directory / "log"
         self.disks = disks or {}
@@ -70,7 +72,7 @@ class System:
         for image in self._images:
             image.touch()
             os.truncate(image, DISK_BYTES)
-            subprocess.run(["mkfs.ext4", "-q", "-J", "size=16", "-N", "100000", image], check=True)
+            subprocess.run(["mkfs.ext4", "-q", "-J", "size=16", "-N", str(inodes), image], check=True)
 
     @property
     def prefix(self) -> list[str]:

@@ -305,3 +305,21 @@ def test_the_path_that_a_node_has_reported_does_not_replace_a_missing_directory(
     volume = {"metadata": {"name": NAME}, "spec": {"local": {"path": str(tmp_path)}}}
     store = LocalPathVolumeStore(tmp_path / "volumes")
     assert _with_current_path(volume, store)["spec"]["local"] == {"path": str(store.directory / NAME)}
+
+
+async def test_an_idle_disk_is_read_only_when_its_trash_expires(
+    bench: ProvisionerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("component_base.disk_activity.PollGate.is_idle", lambda _: True)
+    monkeypatch.setattr("kubelet.volumes.local_provisioner.DAY_SECONDS", 1e12)
+    monkeypatch.setattr(bench.volumes, "is_disk_low", lambda: False)
+    monkeypatch.setattr(bench.volumes, "purge", purge := Mock(wraps=bench.volumes.purge))
+    await bench.ask(MAKE)
+    await bench.ask(REMOVE)
+    expiring = asyncio.create_task(bench.directories.expire_trash(1e8, bench.monitor))
+    for _ in range(2):
+        await bench.wait_for_expiry_round()
+    assert (purge.call_count, len(bench.volumes.trashed())) == (1, 1)
+    bench.clock.advance(1e8)
+    await until(lambda: not bench.volumes.trashed())
+    expiring.cancel()

@@ -13,11 +13,12 @@ from component_base.clock import SystemClock
 from kubeclient.etcd3 import Member
 from skiff.__main__ import root
 from skiff.node.config import settings
-from skiff.node.health import api, components, datastore, disks, isolation, local, registry
+from skiff.node.health import api, components, datastore, disks, isolation, local, registry, volume_usage
 from skiff.node.health.datastore import MemberView
 from skiff.node.health.report import Result
 from skiff.node.host.preflight import Finding
 from skiff_pb.etcd import rpc_pb2
+from tests.support.manual_clock import ManualClock
 
 
 def problems(results: Iterable[Result]) -> dict[str, str]:
@@ -117,7 +118,7 @@ def test_exit_codes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, outcome: st
 def test_a_failed_write_is_reported_next_to_a_good_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     layout = settings.Layout.of(tmp_path)
 
-    def inspect(directory: Path) -> Iterator[int]:
+    def inspect(directory: Path, *_: object) -> Iterator[int]:
         yield 1
         if directory == layout.logs:
             raise OSError("read-only file system")
@@ -125,3 +126,46 @@ def test_a_failed_write_is_reported_next_to_a_good_directory(tmp_path: Path, mon
     monkeypatch.setattr(disks, "_inspect", inspect)
     findings = disks.check_disks(settings.ClusterSettings(node_name="a"), layout, SystemClock())
     assert list(problems(findings)) == [f"disk of {layout.logs}"]
+
+
+def test_jobs_share_a_process_until_one_dies_or_hangs() -> None:
+    def pid() -> list[int]:
+        return [os.getpid()]
+
+    def hang() -> Iterator[int]:
+        signal.pause()
+        yield 0
+
+    jobs: list[isolation.Job] = [pid, pid, lambda: os._exit(0), pid]
+    first, second, dead, last = isolation.run_jobs([("", job) for job in jobs], 240, serial_seconds=60)
+    assert first.items == second.items != last.items
+    assert (type(dead.error), last.error) == (RuntimeError, None)
+    outcomes = isolation.run_jobs([("", hang), ("", hang), ("", pid)], 3, serial_seconds=0.05)
+    assert [type(outcome.error) for outcome in outcomes] == [TimeoutError, TimeoutError, type(None)]
+
+
+def test_a_volume_that_outlasts_a_round_is_measured_in_the_background(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    layout, clock = settings.Layout.of(tmp_path), ManualClock(1e9)
+    (layout.default_volumes / "pvc-1").mkdir(parents=True)
+    layout.run.mkdir()
+
+    def size(timeout: float = 60) -> int | None:
+        return volume_usage.measure(layout, clock, 900, timeout)["pvc-1"].usedBytes
+
+    def walk_for_a_minute(_: Path) -> tuple[int, int]:
+        clock.advance(60)
+        return int(clock.now()), 0
+
+    monkeypatch.setattr(volume_usage, "disk_usage", lambda _: signal.pause())
+    assert size(timeout=3) is None
+    monkeypatch.setattr(volume_usage, "disk_usage", walk_for_a_minute)
+    for _ in range(2):
+        assert layout.volume_usage_request.exists()
+        volume_usage.measure_requested(layout, clock)
+        measured = clock.now() + 60
+        clock.advance(3600)
+        assert (size(), layout.volume_usage_request.exists()) == (measured, False)
+        clock.advance(86_400)
+        assert size() == measured, "it keeps its size until it has a new one"

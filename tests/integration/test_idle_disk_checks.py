@@ -1,0 +1,109 @@
+"""The unattended checks on a real ext4 data disk: they cause no I/O while it is idle, and still notice its faults."""
+
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from component_base.disk_activity import DAY_SECONDS, SETTLE_SECONDS, PollGate
+from component_base.durability import sync_filesystem
+from skiff.node.config import settings
+from skiff.node.health import cluster_storage, disks, idle_disks, local, volume_usage
+from skiff.node.host import storage_checks
+from tests.support.hosts.block_io import BlockIo, block_io, drop_cached_blocks
+from tests.support.manual_clock import ManualClock
+
+pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+
+
+class Node:
+    def __init__(self, state: Path, disk: Path) -> None:
+        self.disk, self.volume = disk, disk / "volumes/pvc-1"
+        self.layout, self.clock = settings.Layout.of(state), ManualClock(1000 * DAY_SECONDS)
+        self.settings = settings.ClusterSettings(node_name="a", volumes_dir=str(self.volume.parent))
+        self.layout.run.mkdir(parents=True)
+        self.volume.mkdir(parents=True)
+        settings.save(self.layout.settings, self.settings)
+        storage_checks.accept_current_storage(self.layout)
+        self.used: list[int | None] = []
+
+    def check(self, after: float = 120) -> str:
+        """Runs a round, and returns what it says about the data disk."""
+        self.clock.advance(after)
+        arguments = self.settings, self.layout, self.clock
+        with idle_disks.spared(self.clock.now()):
+            self.used = [usage.usedBytes for usage in volume_usage.measure(self.layout, self.clock, 1, 60).values()]
+            findings = [*disks.check_disks(*arguments), *cluster_storage.check_diverged_copies(*arguments)]
+            findings += local.inspect_node(self.layout)
+        return "".join(str(finding) for finding in findings if not finding.ok and str(self.disk) in str(finding))
+
+    def settle(self) -> None:
+        for _ in range(3):
+            sync_filesystem(self.disk)
+            assert not self.check()
+
+    def run(self, *command: str) -> None:
+        subprocess.run([*command, self.disk], check=True)
+
+
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Node]:
+    monkeypatch.setenv("SKIFF_HOST_RECORD_DIR", str(tmp_path / "records"))
+    image, disk = tmp_path / "image", tmp_path / "disk"
+    subprocess.run(["mkfs.ext4", "-q", "-b4096", "-Elazy_itable_init=0", image, "32M"], check=True)
+    subprocess.run(["mount", "-o", "loop,X-mount.mkdir", image, disk], check=True)
+    try:
+        created = Node(tmp_path / "state", disk)
+        created.settle()
+        yield created
+    finally:
+        subprocess.run(["umount", "--lazy", "--quiet", disk], check=False)
+
+
+def test_an_idle_disk_is_left_alone_until_it_is_written_or_the_day_ends(node: Node) -> None:
+    drop_cached_blocks(node.disk)
+    before = block_io(node.disk)
+    assert not node.check(after=DAY_SECONDS / 2)
+    assert block_io(node.disk).since(before)[:2] == BlockIo()[:2]  # any sync(2) of this machine flushes it
+    assert node.used == [4096]
+    node.check(after=DAY_SECONDS / 2)
+    assert block_io(node.disk).since(before).written_bytes
+    (node.volume / "file").write_bytes(b"x" * 4096)
+    node.check()
+    assert node.used == [8192]
+
+
+@pytest.mark.parametrize(
+    ("script", "message"),
+    [
+        ("umount --lazy $0", "is not mounted"),
+        ("mount -o remount,bind,ro $0", "Read-only"),
+        ("fallocate -l 32M $0/volumes/pvc-1/fill || true", "0% free"),
+        ("rm -r $0/volumes", "are missing"),
+    ],
+)
+def test_each_round_reports_a_fault(node: Node, script: str, message: str) -> None:
+    node.run("sh", "-c", script)
+    assert message in node.check(after=1)
+    assert message in node.check()
+
+
+def test_a_frozen_disk_is_noticed_without_a_write(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disks, "WRITE_SECONDS", 2)
+    node.run("fsfreeze", "--freeze")
+    try:
+        assert "a test write failed" in node.check(after=1)
+    finally:
+        node.run("fsfreeze", "--unfreeze")
+
+
+def test_polling_stops_after_the_last_write_but_never_on_the_system_disk(node: Node) -> None:
+    gates = [PollGate(path, node.layout.state, node.clock) for path in (node.volume, node.layout.run)]
+    for expected in (False, True):
+        assert [gate.is_idle() for gate in gates] == [expected, False]
+        node.clock.advance(SETTLE_SECONDS)
+    node.volume.rename(node.volume.with_name("pvc-2"))  # the free space stays the same
+    sync_filesystem(node.disk)
+    assert not gates[0].is_idle()

@@ -13,7 +13,7 @@ from kinds.parts import ages
 from skiff.backup import attempts, credentials, file_destination, legacy_schedule, repository_check
 from skiff.node.config import backup_schedule
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import idle_disks
+from skiff.node.host import idle_disks
 from skiff.node.host.preflight import Finding
 from skiff.node.supervisor import launch, status
 

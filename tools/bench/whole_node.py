@@ -145,7 +145,7 @@ def compare_uploads(nodes: Sequence[Node]) -> None:
         node.sh("photos", f"dd if=/dev/urandom of=/data/static bs=1000000 count={STATIC_MEGABYTES}; sleep 3")
         node.host.write("/etc/password", "only for this benchmark", "0600")
         create = subcommand(node.host.run(node.skiff, "backup", "--help").stdout, "create")
-        command = node.skiff, "backup", *create, "--repository=/var/lib/repository", PASSWORD_FLAG
+        command = str(node.skiff), "backup", *create, "--repository=/var/lib/repository", PASSWORD_FLAG
         results.append(read_after_uploads(node, "upload", command))
     restic = "restic", "--repo=/var/lib/plain", PASSWORD_FLAG
     nodes[-1].host.run(*restic, "init")

@@ -21,10 +21,10 @@ from kubeclient.request_errors import failures
 from kubelet.volumes.local_path_store import DIVERGED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from skiff.backup import inventory
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import backup_coverage, cluster_backups, idle_disks
+from skiff.node.health import backup_coverage, cluster_backups
 from skiff.node.health.api_clients import shared_client
 from skiff.node.health.report import REQUEST_SECONDS, describe_error, not_checked
-from skiff.node.host import storage_checks
+from skiff.node.host import idle_disks, storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.node.membership.cluster_identity import CONFIG_MAP
 

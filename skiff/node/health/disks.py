@@ -16,9 +16,9 @@ from component_base import mount_table
 from component_base.clock import Clock
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import idle_disks, isolation, volume_usage
-from skiff.node.health.idle_disks import Observation
-from skiff.node.host import storage_checks
+from skiff.node.health import isolation, volume_usage
+from skiff.node.host import idle_disks, storage_checks
+from skiff.node.host.idle_disks import Observation
 from skiff.node.host.preflight import Finding
 
 #: Below this fraction of free disk space, the kubelet rejects new pods and deletes images.

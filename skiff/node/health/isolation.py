@@ -52,12 +52,12 @@ def run_jobs(
 ) -> list[Outcome]:
     """Runs named generator functions for up to `timeout` seconds. What they yield must be picklable, and not None.
 
-    With `serial_seconds`, one process runs them in turn. Once a job takes longer than that, or all together a quarter
-    of the time, each remaining one gets its own.
+    With `serial_seconds`, one process runs them in turn, and another joins whenever no job has started for that long.
+    After half of the time, each remaining job gets its own.
     """
     clock = SystemClock()
     deadline = clock.monotonic() + timeout
-    serial_deadline = clock.monotonic() + timeout / 4
+    serial_deadline = clock.monotonic() + timeout / 2
     outcomes = [Outcome() for _ in jobs]
     pending = deque(range(len(jobs)))
     workers: list[_Worker] = []
@@ -65,7 +65,8 @@ def run_jobs(
     def seconds_until_fork() -> float:
         if not pending:
             return math.inf
-        return min(workers[0].since + serial_seconds, serial_deadline) - clock.monotonic() if workers else 0.0
+        last_start = max((worker.since for worker in workers), default=-math.inf)
+        return min(last_start + serial_seconds, serial_deadline) - clock.monotonic()
 
     sys.stdout.flush()
     try:

@@ -12,8 +12,7 @@ from component_base.pki import LEAF_DAYS
 from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
 from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout
-from skiff.node.health import idle_disks
-from skiff.node.host import fallback_address, node_ip, preflight, storage_checks
+from skiff.node.host import fallback_address, idle_disks, node_ip, preflight, storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.node.membership import node_versions
 from skiff.node.supervisor import launch, status

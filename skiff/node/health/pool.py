@@ -10,7 +10,7 @@ from component_base.suggested_commands import shell_command
 from contracts.sized_volumes import format_size
 from kubelet.volumes.local_path_store import ClaimRecord, pod_mount_points
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import idle_disks
+from skiff.node.host import idle_disks
 from skiff.node.host.preflight import Finding
 from skiff.sized_volumes import pool_file
 from skiff.sized_volumes.pool import Pool

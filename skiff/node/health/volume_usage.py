@@ -21,9 +21,9 @@ from component_base.safe_paths import disk_usage
 from contracts.problems import VolumeUsage
 from kubelet.volumes.local_path_store import LocalPathVolumeStore, pod_mount_points
 from skiff.node.config.settings import Layout
-from skiff.node.health import idle_disks, isolation
-from skiff.node.health.idle_disks import Observation
-from skiff.node.host import storage_checks
+from skiff.node.health import isolation
+from skiff.node.host import idle_disks, storage_checks
+from skiff.node.host.idle_disks import Observation
 
 #: A volume that takes longer is measured in the background, for up to MAX_SECONDS.
 SLOW_SECONDS, MAX_SECONDS = 5.0, 3 * 3600.0

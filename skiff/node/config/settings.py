@@ -133,11 +133,6 @@ class Layout:
         return linked if os.path.isdir(linked) and not standard_paths.has_other_kubelet(linked) else self.kubelet
 
     @property
-    def volume_usage_request(self) -> Path:
-        """Exists if a volume has too many files for the health checks to measure it."""
-        return self.run / "volume-usage-request"
-
-    @property
     def owned_paths(self) -> tuple[Path, ...]:
         """All of skiff's files and directories.
 

@@ -1,7 +1,7 @@
 """Measures how much each `standard` or `sized` volume holds. Results are cached, since that visits every file.
 
 Volumes that take too long for a round of checks are left to `python -m skiff.node.health.volume_usage STATE_DIR`,
-which the supervisor starts when `Layout.volume_usage_request` exists.
+which the supervisor starts when `launch.volume_usage_request` exists.
 """
 
 import os
@@ -24,6 +24,7 @@ from skiff.node.config.settings import Layout
 from skiff.node.health import isolation
 from skiff.node.host import idle_disks, storage_checks
 from skiff.node.host.idle_disks import Observation
+from skiff.node.supervisor import launch
 
 #: A volume that takes longer is measured in the background, for up to MAX_SECONDS.
 SLOW_SECONDS, MAX_SECONDS = 5.0, 3 * 3600.0
@@ -77,14 +78,14 @@ def measure(layout: Layout, clock: Clock, max_age: float, timeout: float) -> dic
         idle_disks.save(layout, _CHECKS, store.directory, records)
     if any(record.is_requested for record in records.values()):
         with suppress(OSError):
-            layout.volume_usage_request.touch()
+            launch.volume_usage_request(layout).touch()
     return {name: record.usage for name, record in records.items()}
 
 
 def measure_requested(layout: Layout, clock: Clock) -> None:
     """Measures the volumes that `measure` has left, the quickest first."""
     store = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
-    layout.volume_usage_request.unlink(missing_ok=True)
+    launch.volume_usage_request(layout).unlink(missing_ok=True)
     records = _load(layout, store)
     for name, old in sorted(records.items(), key=lambda entry: entry[1].seconds):
         if old.is_requested:

@@ -236,6 +236,11 @@ def health_check_command(layout: Layout) -> list[str]:
     return list(subprocesses.supervised_python_command("skiff", *arguments))
 
 
+def volume_usage_request(layout: Layout) -> Path:
+    """Returns the file that exists if a volume has too many files for the health checks to measure it."""
+    return layout.run / "volume-usage-request"
+
+
 def volume_usage_command(layout: Layout) -> list[str]:
     return list(subprocesses.supervised_python_command("skiff.node.health.volume_usage", str(layout.state)))
 

@@ -93,7 +93,7 @@ async def measure_large_volumes(layout: Layout, clock: Clock) -> None:
     """Measures the volumes that take too long for a round of health checks, when such a round requests it."""
     while True:
         await clock.sleep(problems.INTERVAL_SECONDS)
-        if layout.volume_usage_request.exists():
+        if launch.volume_usage_request(layout).exists():
             await _run_check("measuring the volumes", launch.volume_usage_command(layout), DAY_SECONDS)
 
 

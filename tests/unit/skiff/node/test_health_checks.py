@@ -17,6 +17,7 @@ from skiff.node.health import api, components, datastore, disks, isolation, loca
 from skiff.node.health.datastore import MemberView
 from skiff.node.health.report import Result
 from skiff.node.host.preflight import Finding
+from skiff.node.supervisor import launch
 from skiff_pb.etcd import rpc_pb2
 from tests.support.manual_clock import ManualClock
 
@@ -162,10 +163,10 @@ def test_a_volume_that_outlasts_a_round_is_measured_in_the_background(
     assert size(timeout=3) is None
     monkeypatch.setattr(volume_usage, "disk_usage", walk_for_a_minute)
     for _ in range(2):
-        assert layout.volume_usage_request.exists()
+        assert launch.volume_usage_request(layout).exists()
         volume_usage.measure_requested(layout, clock)
         measured = clock.now() + 60
         clock.advance(3600)
-        assert (size(), layout.volume_usage_request.exists()) == (measured, False)
+        assert (size(), launch.volume_usage_request(layout).exists()) == (measured, False)
         clock.advance(86_400)
         assert size() == measured, "it keeps its size until it has a new one"

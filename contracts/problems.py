@@ -94,6 +94,8 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     causedBy: str = ""
     #: Changes while a rollout or Job advances, which restarts the delay. A change to or from "" does not.
     progress: str = ""
+    #: For TooManyProblems: the namespaces whose problems are not all listed. None if that may be any.
+    omittedIn: tuple[str, ...] | None = None
     #: When it was first and last observed.
     since: float = 0.0
     observedAt: float = 0.0

@@ -23,10 +23,10 @@ def add_to(findings: Sequence[Finding], target: Obj, evidence: Evidence) -> list
     uids: dict[tuple[str, str, str], str] = {}
     for item in _related(target, evidence):
         uids[item.key] = item.uid or uids.get(item.key, "")
-    has_claims = any(kind == PVC for kind, _, _ in uids)  # no rule can see how full they are
-    listed = evidence.listed_problems(optional=not has_claims)
-    if has_claims:
-        _report_gaps(listed, evidence)
+    with_claims = {namespace for kind, namespace, _ in uids if kind == PVC}  # no rule can see how full they are
+    listed = evidence.listed_problems(optional=not with_claims)
+    if with_claims:
+        _report_gaps(listed, with_claims, evidence)
     if target["kind"] == "Node":
         relevant = of_node(target, evidence)
     else:
@@ -86,8 +86,10 @@ def _concerns(problem: Problem, target: Obj, uids: Mapping[tuple[str, str, str],
     return any(item.key == (target["kind"], namespace_of(target), name_of(target)) for item in current)
 
 
-def _report_gaps(listed: Sequence[Problem], evidence: Evidence) -> None:
+def _report_gaps(listed: Sequence[Problem], namespaces: set[str], evidence: Evidence) -> None:
     for problem in listed:
+        if problem.omittedIn is not None and namespaces.isdisjoint(problem.omittedIn):
+            continue
         if problem.reason in ("ListOutdated", "TooManyProblems"):
             evidence.not_checked(f"how full the PVCs are, and their replicas ({problem.title}: {problem.message})")
         elif problem.reason == "ListMissing":

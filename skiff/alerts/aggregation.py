@@ -3,6 +3,7 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from itertools import zip_longest
 from typing import TypeVar
 
 import msgspec
@@ -39,6 +40,7 @@ MAX_SUBJECT_BYTES = 120
 MAX_DETAILS_BYTES, MAX_OBJECTS_BYTES = 1010, 800
 MAX_ID_LENGTH = 400
 MAX_ADDRESSES = 8
+MAX_OMITTED_NAMESPACES = 200
 
 
 def rank(severity: Severity) -> int:
@@ -265,18 +267,34 @@ def limit(problems: Iterable[Problem], known: Collection[str], now: float) -> li
     )
     kept: list[Problem] = []
     counts = Counter[tuple[str, str]]()
-    dropped = 0
+    dropped: list[Problem] = []
     for problem in ordered:
         source = (problem.node, problem.namespace) if problem.node or problem.namespace else ("/", problem.check)
         counts[source] += 1
         if len(kept) < MAX_PROBLEMS and (counts[source] <= MAX_PER_SOURCE or problem.check == "nodes"):
             kept.append(problem)
         elif problem.severity != "note" and not problem.causedBy:
-            dropped += 1
+            dropped.append(problem)
     if dropped:
-        fix = "run `skiffctl why -A`, and `skiff status` on the nodes"
-        message = f"{dropped} are not listed"
-        kept.append(
-            new_problem(OVERFLOW_CHECK, "warning", "more problems", message, fix, "", now, reason="TooManyProblems")
-        )
+        kept.append(_overflow(dropped, now))
     return sorted(kept, key=lambda item: (bool(item.causedBy), rank(item.severity), item.id))
+
+
+def _overflow(dropped: Sequence[Problem], now: float) -> Problem:
+    fix = "run `skiffctl why -A`, and `skiff status` on the nodes"
+    message = f"{len(dropped)} are not listed"
+    problem = new_problem(OVERFLOW_CHECK, "warning", "more problems", message, fix, "", now, reason="TooManyProblems")
+    namespaces = {item.namespace for item in dropped} | {obj.namespace for item in dropped for obj in item.objects}
+    if len(namespaces) > MAX_OMITTED_NAMESPACES:
+        return problem
+    return replace(problem, omittedIn=tuple(sorted(namespaces - {""})))
+
+
+def limit_report(problems: Iterable[Problem]) -> list[Problem]:
+    """Bounds a node's report. Its own problems come first, and then the namespaces take turns."""
+    by_namespace = defaultdict[str, list[Problem]](list)
+    for problem in problems:
+        by_namespace[problem.namespace].append(problem)
+    kept = by_namespace.pop("", [])
+    kept += [problem for turn in zip_longest(*by_namespace.values()) for problem in turn if problem]
+    return kept[:MAX_PROBLEMS]

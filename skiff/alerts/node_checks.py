@@ -46,11 +46,10 @@ def _run(node: ClusterSettings, layout: Layout, clock: Clock, with_cluster: bool
     ]
     disks, expiries = isolation.run_jobs(jobs, INVENTORY_SECONDS, serial_seconds=isolation.SERIAL_SECONDS)
     problems = aggregation.merge(aggregation.from_findings(own, node.node_name, now))
-    problems.sort(key=lambda problem: bool(problem.namespace))  # a tenant's PVCs must not displace the node's own
     report = NodeReport(
         checkedAt=now,
         perObject=True,
-        problems=problems[: aggregation.MAX_PROBLEMS],
+        problems=aggregation.limit_report(problems),
         disks=disks.items,
         volumes=volumes,
         certificates=dict(expiries.items),

@@ -11,11 +11,10 @@ from pathlib import Path
 import msgspec
 
 from component_base.durability import write_private
-from skiff.backup import restic_output
 from skiff.backup.capture.scan import BLOCK_BYTES, Entry, RacyWindow
 
-#: Each batch fills a command line, which holds about 10,000 paths, and costs a pass over the volume's metadata.
-MAX_BATCHES = 32
+#: For all excluded paths of one volume, which this process and restic keep in memory.
+MAX_PATH_CHARACTERS = 32 << 20
 #: restic compares every entry with every excluded path. One comparison takes about as long as reading this much,
 #: and opening a file as long as reading `BYTES_PER_ENTRY`.
 BYTES_PER_COMPARISON, BYTES_PER_ENTRY = 10, 50_000
@@ -48,28 +47,23 @@ def save(record: Path, parent: Parent) -> None:
         write_private(record, msgspec.json.encode(parent))
 
 
-def exclusion_batches(volume: str, entries: Iterable[tuple[str, os.stat_result]], racy: RacyWindow) -> list[list[str]]:
-    """Returns the racy files among a volume's entries as VOLUME/PATH, in batches that fit on a command line.
+def racy_files(volume: str, entries: Iterable[tuple[str, os.stat_result]], racy: RacyWindow) -> list[str]:
+    """Returns the racy files among a volume's entries as VOLUME/PATH.
 
     Raises FullReadError if there are too many, or if reading the whole volume is faster than excluding them.
     """
-    batches: list[list[str]] = []
-    room = entry_count = allocated_bytes = 0
+    paths: list[str] = []
+    characters = entry_count = allocated_bytes = 0
     for path, info in entries:
         entry_count += 1
         allocated_bytes += info.st_blocks * BLOCK_BYTES
         if not racy.covers(Entry.from_stat(info)):
             continue
-        size = restic_output.argument_bytes(f"{volume}/{path}")
-        if size > room:
-            batches.append([])
-            room = restic_output.MAX_ARGUMENT_BYTES
-        batches[-1].append(f"{volume}/{path}")
-        room -= size
-        if len(batches) > MAX_BATCHES:
+        paths.append(f"{volume}/{path}")
+        characters += len(paths[-1])
+        if characters > MAX_PATH_CHARACTERS:
             break
-    count = sum(map(len, batches))
-    is_slower = count * entry_count * BYTES_PER_COMPARISON > allocated_bytes + entry_count * BYTES_PER_ENTRY
-    if is_slower or len(batches) > MAX_BATCHES:
-        raise FullReadError(f"at least {count} files were written during its previous backup")
-    return batches
+    is_slower = len(paths) * entry_count * BYTES_PER_COMPARISON > allocated_bytes + entry_count * BYTES_PER_ENTRY
+    if is_slower or characters > MAX_PATH_CHARACTERS:
+        raise FullReadError(f"at least {len(paths)} files were written during its previous backup")
+    return paths

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property, partial
@@ -259,12 +259,19 @@ class Restic:
         Returns the snapshot's ID, and an error message if some files could not be read.
         """
         flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
-        flags += [f"--exclude={restic_output.pattern_for(path)}" for path in exclude]
-        flags += [f"--exclude={restic_output.pattern_for(f'{directory.resolve()}/{path}')}/*" for path in empty]
+        patterns = [restic_output.exclude_line(path) for path in exclude]
+        patterns += [restic_output.exclude_line(f"{directory.resolve()}/{path}/") + "*" for path in empty]
         data = Confinement(sources=[directory.resolve()], working_directory=directory.resolve())
         trees = filter(os.path.lexists, (directory / name for name in names))
         data = replace(data, privileged_xattrs=any(map(xattrs.has_trusted, trees)))
-        result = self._run("backup", "--json", *flags, "--", *names, data=data, timeout=min(timeout, MAX_SECONDS))
+        with ExitStack() as cleanup:
+            # A snapshot records each --exclude, so a tenant's file names would use up the relay's limit for the node.
+            if patterns:
+                private = Path(cleanup.enter_context(tempfile.TemporaryDirectory())).resolve()
+                write_private(private / "excluded", "\n".join(patterns).encode())
+                flags.append(f"--exclude-file={private}/excluded")
+                data = replace(data, sources=[*data.sources, private])
+            result = self._run("backup", "--json", *flags, "--", *names, data=data, timeout=min(timeout, MAX_SECONDS))
         summary = next(orjson.loads(line) for line in result.stdout.splitlines() if line.startswith(_SUMMARY))
         total = summary["total_bytes_processed"] / 1e6
         added = summary["data_added"] / 1e6

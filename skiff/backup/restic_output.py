@@ -98,6 +98,15 @@ def pattern_for(path: str) -> str:
     return escaped.replace("\ufffd", "[\ufffd]")
 
 
+def exclude_line(path: str) -> str:
+    """Like `pattern_for`, for an --exclude-file, in which restic expands variables and strips white space.
+
+    A line break matches any character.
+    """
+    line = pattern_for(path).replace("$", "$$").replace("\n", "?")
+    return f"{line[:-1]}[{line[-1]}]" if line[-1].isspace() else line
+
+
 def argument_bytes(path: str) -> int:
     """Returns the room that a flag with this path's pattern takes on a command line."""
     return len(pattern_for(path).encode()) + 20

@@ -243,9 +243,9 @@ class VolumeUploader:
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
             return self._back_up(copy.path.parent, [copy.path.name], parent, exclude)
 
-        parent, racy_batches = self._find_parent(record, copy.path)
-        for batch in racy_batches:  # each pass reads the files that the one before has left out
-            parent = run(parent, batch)[0]
+        parent, racy_files = self._find_parent(record, copy.path)
+        if racy_files:  # the second pass reads the files that this one leaves out
+            parent = run(parent, racy_files)[0]
         copy.snapshot, copy.error = run(parent)
         if parent and copy.error:  # restic also complains about data that the parent has lost, and stores them again
             copy.snapshot, copy.error = run(copy.snapshot)
@@ -264,12 +264,12 @@ class VolumeUploader:
         empty = [f"{name}/{path}" for name in names for path in self.excluded.get(name, ())]
         return self.restic.backup(directory, names, self.host, self.tags, parent, exclude, timeout, empty=empty)
 
-    def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[list[str]]]:
-        """Returns the volume's previous snapshot, if any, and batches of the files that are not to be taken from it."""
+    def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[str]]:
+        """Returns the volume's previous snapshot, if any, and the files that are not to be taken from it."""
         try:
             parent = parent_snapshots.load(record, self.trusted_snapshots)
             entries = walk(volume, self.excluded.get(volume.name, ()))
-            return parent.snapshot, parent_snapshots.exclusion_batches(volume.name, entries, parent.racy)
+            return parent.snapshot, parent_snapshots.racy_files(volume.name, entries, parent.racy)
         except parent_snapshots.FullReadError as error:
             if record.exists() or volume.name in self.earlier_volumes:
                 self.full_reads[volume.name] = str(error)

@@ -252,3 +252,22 @@ def test_a_long_listing_is_awaited_if_the_storage_responds(storage: Path, monkey
     seconds["cat"] = 600
     with pytest.raises(ResticError, match="timed out"):
         open_restic(storage).snapshots()
+
+
+def test_a_tenants_file_names_do_not_count_towards_the_nodes_limit(
+    storage: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("skiff.storage.relay.gateway.MAX_TOTAL_SNAPSHOT_BYTES", 4000)
+    source = tmp_path / "source"
+    names = ["$HOME", "${HOME}$$", "two\nlines", "return\r", " space ", "wide\u3000", "\\ ", "[ä]*\udcff"]
+    excluded = [f"volume/{name}" for name in (*names, *(f"{number:0200}" for number in range(30)))]
+    (source / "volume/$cache ").mkdir()
+    for path in (*excluded, "volume/$cache /file", "volume/lines"):
+        (source / path).touch()
+
+    def back_up(url: str) -> str:
+        restic = open_restic(url)
+        return restic.backup(source, ["volume"], "w", [TAG], exclude=excluded, empty=["volume/$cache "])[0]
+
+    stored = open_restic(storage).ctimes(as_worker(storage, back_up))
+    assert stored.keys() == {"/volume", "/volume/random", "/volume/lines", "/volume/$cache "}

@@ -25,7 +25,7 @@ from contracts.backup_manifests import Manifest
 from contracts.volume_records import Repair, VolumeRecord
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import hooks, restic_output
+from skiff.backup import hooks
 from skiff.backup.capture import scan
 from skiff.backup.capture.pause import Writers
 from skiff.backup.node_backup import BackupRun
@@ -203,7 +203,6 @@ def test_files_that_arrive_during_a_backup_make_the_next_read_no_others(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     remove_tree(node.b)
-    monkeypatch.setattr(restic_output, "MAX_ARGUMENT_BYTES", 6000)  # for two batches
     new = [node.a / f"$new {number} " for number in range(250)]
     while_read(monkeypatch, lambda: [file.write_text("new") for file in new if not file.exists()], list)
     node.back_up()

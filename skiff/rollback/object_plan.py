@@ -9,6 +9,7 @@ from apimachinery import Obj
 from apimachinery.patch import merge_patch
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from diagnostics.why.objects import field
+from kubeclient.drain import is_mirror_pod
 from skiff.backup import object_differences, workload_state
 from skiff.backup.copy_hazards import has_own_load_balancer_ip
 from skiff.backup.copy_ownership import helm_release
@@ -53,7 +54,10 @@ class Step:
 
 def is_protected(saved: SavedObject) -> bool:
     """Returns whether an object restricts the namespace or grants access to it. Those may have been tightened."""
-    return saved.is_restriction or saved.resource.endswith(".rbac.authorization.k8s.io")
+    if saved.resource == "secrets":  # created again, it would get the very token that its deletion has revoked
+        return bool(saved.body.get("type") == "kubernetes.io/service-account-token")
+    is_grant = saved.resource == "referencegrants.gateway.networking.k8s.io"
+    return is_grant or saved.is_restriction or saved.resource.endswith(".rbac.authorization.k8s.io")
 
 
 def plan(
@@ -231,6 +235,8 @@ def _running_images(objects: Sequence[SavedObject]) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     pods = (o for o in objects if o.resource == "pods" and not workload_state.is_finished("pods", o.body))
     for pod in sorted(pods, key=lambda pod: field(pod.body, "metadata.creationTimestamp", "")):
+        if is_mirror_pod(pod.body):  # any worker can create one in any namespace
+            continue
         tags = {container["name"]: container["image"] for container in _containers(pod)}
         for key in ("status.initContainerStatuses", "status.containerStatuses"):
             for status in field(pod.body, key, ()):

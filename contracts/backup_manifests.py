@@ -179,6 +179,10 @@ class Manifest(JsonStruct, frozen=True, kw_only=True):
     def volume(self, name: str) -> ManifestVolume | None:
         return next((volume for volume in self.volumes if volume.name == name), None)
 
+    def is_unconfirmed(self, volume: ManifestVolume) -> bool:
+        """Returns whether only a worker knew of a volume. It can report any deleted one, and any PVC, as its own."""
+        return not self.is_legacy and not volume.is_expected and self.node(volume.node).worker
+
     def volume_of_claim(self, name: str, claim: str) -> ManifestVolume | None:
         """Returns the entry for NAMESPACE/PVC, whose volume is now `name`.
 
@@ -187,8 +191,7 @@ class Manifest(JsonStruct, frozen=True, kw_only=True):
         named, claimed = self.volume(name), [entry for entry in self.volumes if claim and entry.claim == claim]
         if self.is_legacy:
             return named or (claimed[0] if len(claimed) == 1 else None)
-        # A worker can report any deleted volume as its own.
-        if named and not named.is_expected and self.node(named.node).worker:
+        if named and self.is_unconfirmed(named):
             named = None
         return next((entry for entry in claimed if entry.claimUid), named)
 

@@ -23,6 +23,11 @@ _CLAIM_CLASSES = {
 }
 _INGRESS_CLASSES = "ingressclasses.networking.k8s.io"
 CLASSES = *_POD_CLASSES.values(), *_CLAIM_CLASSES.values(), _INGRESS_CLASSES
+#: A worker can give these any annotation, and a restore would create them in the administrator's name.
+_WRITTEN_BY_NODES = (
+    "nodes", "csinodes.storage.k8s.io", "resourceslices.resource.k8s.io",
+    "certificatesigningrequests.certificates.k8s.io",
+)  # fmt: skip
 
 
 def classes(objects: Sequence[SavedObject], stored: Sequence[SavedObject]) -> list[SavedObject]:
@@ -45,7 +50,7 @@ def others(objects: Sequence[SavedObject], stored: Sequence[SavedObject], namesp
     candidates = [
         saved for saved in stored if not saved.namespace and not field(saved.body, "metadata.deletionTimestamp")
     ]
-    candidates = [saved for saved in candidates if saved.resource not in ("namespaces", VOLUMES)]
+    candidates = [saved for saved in candidates if saved.resource not in ("namespaces", VOLUMES, *_WRITTEN_BY_NODES)]
     found = [saved for saved in candidates if _belongs_to(saved, namespace)]
     for _ in range(2):  # a binding leads to a role, and that to CRDs
         named = {reference for saved in (*objects, *found) for reference in _references(saved)}

@@ -46,14 +46,18 @@ def find(
 
 def _entry(backups: Sequence[Manifest], name: str, subject: str) -> ManifestVolume:
     for manifest in reversed(backups):
-        matching = [entry for entry in manifest.volumes if name in (entry.label, entry.name)]
+        matching = [entry for entry in manifest.volumes if name in (_label(manifest, entry), entry.name)]
         matching = [entry for entry in matching if entry.claimUid] or matching
         if len(matching) > 1:
             raise CommandError(f"{subject} several volumes of {name}; pass one of {join(e.name for e in matching)}")
         if matching and matching[0].snapshot:
             return matching[0]
-    present = [entry.label for manifest in backups[-1:] for entry in manifest.volumes if entry.snapshot]
+    present = [_label(manifest, entry) for manifest in backups[-1:] for entry in manifest.volumes if entry.snapshot]
     raise CommandError(f"{subject} no data of {name}; `skiff backup show` lists {join(present, 8) or 'none'}")
+
+
+def _label(manifest: Manifest, entry: ManifestVolume) -> str:
+    return entry.name if manifest.is_unconfirmed(entry) else entry.label
 
 
 def _check_not_shrunk(newest: copy_choice.Candidate, candidates: Sequence[copy_choice.Candidate]) -> None:

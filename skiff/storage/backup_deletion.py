@@ -39,7 +39,8 @@ def plan(backups: Backups, cluster_id: str, identifiers: Sequence[str]) -> Delet
     notes = [
         f"backup {key} is out of reach in {location}, and is only forgotten" for key, location in forgotten.items()
     ]
-    left = {v.name for manifest in backups.list() if manifest not in doomed for v in manifest.volumes if _has_data(v)}
+    kept = [manifest for manifest in backups.list() if manifest not in doomed]
+    left = {v.name for manifest in kept for v in manifest.volumes if _has_data(v) and not manifest.is_unconfirmed(v)}
     last = {v.name: v.title for manifest in doomed for v in manifest.volumes if _has_data(v) and v.name not in left}
     notes += [f"warning: no other backup has volume {name} of {title}" for name, title in sorted(last.items())]
     return Deletion(doomed, forgotten, notes)

@@ -18,6 +18,7 @@ from hypothesis import HealthCheck, settings
 
 import tests  # noqa: F401 - before what may be compiled
 from component_base.error_isolation import UNEXPECTED_ERRORS
+from tests.support.waiting import TIMEOUT_FACTOR
 
 settings.register_profile(
     "skiff",
@@ -55,6 +56,17 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(GC_THRESHOLD)
         gc.enable()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Multiplies each test's time limit like the timeouts of what it waits for."""
+    option = config.getoption("timeout")
+    default = float(config.getini("timeout")) if option is None else option
+    for item in items:
+        marker = item.get_closest_marker("timeout")
+        seconds = marker.args[0] if marker else default
+        item.add_marker(pytest.mark.timeout(seconds * TIMEOUT_FACTOR), append=False)
 
 
 @pytest.fixture(autouse=True)

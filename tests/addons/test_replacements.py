@@ -12,11 +12,10 @@ from tests.addons import replacements
 from tests.addons.hosts import AddonNetwork
 from tests.e2e.cluster import eventually
 from tests.support.hosts.host import Host
-from tests.support.waiting import TIMEOUT_FACTOR
 
 MISSING = [name for name in replacements.BINARIES if not (replacements.DIRECTORY / name).exists()]
 pytestmark = [
-    pytest.mark.timeout(900 * TIMEOUT_FACTOR),
+    pytest.mark.timeout(900),
     pytest.mark.skipif(bool(MISSING), reason=f"BINARIES lacks {', '.join(MISSING)}"),
 ]
 SERVER = "https://192.168.1.10:6443"

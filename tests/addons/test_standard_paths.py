@@ -10,9 +10,8 @@ from apimachinery import Obj
 from tests.addons.hosts import AddonNetwork
 from tests.e2e.cluster import ROOT, eventually
 from tests.support import csi_driver
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
 
 

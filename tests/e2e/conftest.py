@@ -15,7 +15,6 @@ import pytest
 
 from tests.e2e.cluster import Cluster, Kubectl, describe_cluster, kubectls, need
 from tests.e2e.virtual_machine import Machine
-from tests.support.waiting import TIMEOUT_FACTOR
 
 _numbers = itertools.count(1)
 #: Tests that take minutes or need the docker engine run only if their suite in tests/suites.toml sets these.
@@ -74,7 +73,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if "tests/e2e" in str(item.path):
             item.add_marker(pytest.mark.root)
             if item.get_closest_marker("timeout") is None:
-                item.add_marker(pytest.mark.timeout(300 * TIMEOUT_FACTOR))
+                item.add_marker(pytest.mark.timeout(300))
 
 
 @pytest.fixture(scope="session")

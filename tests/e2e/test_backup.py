@@ -15,7 +15,6 @@ import pytest
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
-from tests.support.waiting import TIMEOUT_FACTOR
 
 ENFORCE = "pod-security.kubernetes.io/enforce"
 APPLICATION = """
@@ -144,7 +143,7 @@ WRITER = "while :; do echo >> /data/first; echo >> /data/second; done"
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300 * TIMEOUT_FACTOR)
+@pytest.mark.timeout(300)
 def test_the_pause_captures_a_busy_volume_at_one_moment(
     cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path
 ) -> None:

@@ -18,9 +18,9 @@ from tests.e2e.cluster import is_ready
 from tests.networks.topology import Topology
 from tests.support import ceph
 from tests.support.hosts.host import Host
-from tests.support.waiting import TIMEOUT_FACTOR, eventually
+from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(900 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(900)
 CSI_SOURCES = os.environ.get("SKIFF_TEST_CEPH_CSI", "")
 MOUNTERS = ["host", "csi"] if CSI_SOURCES else ["host"]
 #: Leaves a trace wherever /shared leads.

@@ -23,9 +23,8 @@ from tests.e2e.cluster import ROOT, eventually, kubectls
 from tests.networks.topology import Topology
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.pebble import Pebble
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(900 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(900)
 
 ROUTER = "192.168.1.1"
 FIRST = "192.168.1.10"

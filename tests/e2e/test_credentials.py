@@ -29,9 +29,9 @@ from tests.integration.high_availability import clients
 from tests.support.expired_pki import expire
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.waiting import TIMEOUT_FACTOR, eventually
+from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(1200 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(1200)
 
 ROTATE = ("certs", "rotate-ca", "--yes", "--grace-period=1s")
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"

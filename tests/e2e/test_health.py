@@ -24,12 +24,11 @@ from tests.e2e.cluster import eventually, kubectls
 from tests.e2e.test_self_healing import web
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.waiting import TIMEOUT_FACTOR
 from tests.unit.skiff.node.test_support_bundle import read_bundle
 
 #: Longer than the supervisor needs to restart a hung component.
 HANG_SECONDS = liveness.PERIOD_SECONDS + (hang_detection.FAILURE_THRESHOLD + 1) * liveness.TIMEOUT_SECONDS
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 
 
 @contextmanager

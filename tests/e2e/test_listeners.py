@@ -240,7 +240,7 @@ def _attack(node: Node, endpoint: Endpoint, chosen: Sequence[Attack]) -> tuple[i
     return flooding.result(), waits
 
 
-@pytest.mark.timeout((300 + CLIENTS) * TIMEOUT_FACTOR)
+@pytest.mark.timeout(300 + CLIENTS)
 @pytest.mark.parametrize("endpoint", ENDPOINTS, ids=str)
 def test_anonymous_clients_get_little_memory_and_others_are_served(node: Node, endpoint: Endpoint) -> None:
     component, all_attacks = endpoint.component, attacks.attacks_on(endpoint)

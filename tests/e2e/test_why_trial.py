@@ -23,7 +23,7 @@ MIN_NAMED = 24
 MAX_FALSE_ALARMS = 1
 
 
-@pytest.mark.timeout(2400 * TIMEOUT_FACTOR)
+@pytest.mark.timeout(2400)
 def test_score(cluster: Cluster, newest: Kubectl, tmp_path: Path) -> None:
     load_images(cluster, tmp_path)
     cases = [(f"trial-{number}", case) for number, case in enumerate([*NOT_READY, *ALL_READY, *HEALTHY], 1)]

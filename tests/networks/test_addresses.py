@@ -11,9 +11,8 @@ from tests.networks.checks import Checks
 from tests.networks.layouts import DUAL_STACK, one_switch, two_interfaces
 from tests.networks.topology import Topology
 from tests.support.hosts.host import Host
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 
 
 def setting(host: Host, name: str) -> Any:

@@ -13,9 +13,8 @@ from tests.networks import layouts
 from tests.networks.checks import Checks
 from tests.networks.topology import Topology, pod_network_status
 from tests.support.hosts.host import Host
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 
 
 def relay(host: Host, peer: str) -> str:

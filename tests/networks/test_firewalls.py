@@ -14,9 +14,8 @@ from tests.networks.checks import Checks
 from tests.networks.layouts import DUAL_STACK, same_subnet, subnets
 from tests.networks.topology import Topology
 from tests.support.hosts.host import SKIFF, Host
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 CP, WORKER = "192.168.1.10", "192.168.1.11"
 
 

@@ -14,9 +14,8 @@ from skiff.node.phases.teardown import stop_http_proxy
 from tests.e2e.cluster import eventually, need
 from tests.networks.topology import Topology
 from tests.support.pebble import Pebble
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 
 OBJECTS = """
 apiVersion: gateway.networking.k8s.io/v1

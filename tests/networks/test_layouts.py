@@ -5,9 +5,8 @@ import pytest
 from tests.networks.checks import Checks
 from tests.networks.layouts import LAYOUTS
 from tests.networks.topology import Topology
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.mark.parametrize("name", LAYOUTS)

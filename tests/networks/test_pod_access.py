@@ -13,9 +13,8 @@ from tests.networks.checks import Checks
 from tests.networks.layouts import DUAL_STACK, same_subnet
 from tests.networks.test_firewalls import CP, WORKER, check_published, fetch, publish
 from tests.networks.topology import Topology
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(600)
 EXTERNAL_IP = "198.51.100.7"
 
 

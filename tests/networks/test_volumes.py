@@ -5,9 +5,8 @@ import pytest
 from tests.e2e.test_disaster_recovery import deploy_movable, shell
 from tests.networks import layouts
 from tests.networks.topology import Topology
-from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(900 * TIMEOUT_FACTOR)
+pytestmark = pytest.mark.timeout(900)
 
 
 @pytest.mark.parametrize("name", ["two_nats", "one_to_one_nat"])

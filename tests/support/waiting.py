@@ -16,8 +16,11 @@ T = TypeVar("T")
 Description = str | Callable[[], str]
 
 SECONDS = 60.0
-#: Multiplies timeouts on a slow machine, such as an emulated one.
-TIMEOUT_FACTOR = int(os.environ.get("SKIFF_TEST_TIMEOUT_FACTOR", "1"))
+#: The load average for each core that the timeouts allow for. `make test` causes nearly as much.
+EXPECTED_LOAD = 8
+_LOAD = os.getloadavg()[0] / (os.cpu_count() or 1)
+#: Multiplies timeouts on a busy machine, or on a slow one such as an emulated one.
+TIMEOUT_FACTOR = int(os.environ.get("SKIFF_TEST_TIMEOUT_FACTOR") or 1 + _LOAD // EXPECTED_LOAD)
 log = logging.getLogger(__name__)
 
 

@@ -17,7 +17,6 @@ import pytest
 from tests.e2e.cluster import Cluster, Kubectl
 from tests.e2e.software import images
 from tests.e2e.software.trial import Trial
-from tests.support.waiting import TIMEOUT_FACTOR
 
 SOURCES = os.environ.get("SKIFF_TEST_SOFTWARE", "")
 #: What the default suite runs: little, and from Debian and PyPI.
@@ -32,7 +31,7 @@ _rows: list[str] = []
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.parent == Path(__file__).parent and item.path.name != SHORT:
-            item.add_marker(pytest.mark.timeout(1200 * TIMEOUT_FACTOR))  # an image may need 500 MB of packages
+            item.add_marker(pytest.mark.timeout(1200))  # an image may need 500 MB of packages
 
 
 def pytest_configure() -> None:

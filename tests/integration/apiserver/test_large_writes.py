@@ -7,18 +7,29 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Any
 
 from apimachinery import Obj
 from apiserver.verbs.patch import APPLY, JSON_PATCH, MERGE, STRATEGIC
 from kubeclient.rest import RestClient
 from simcluster.control_plane import ControlPlane
-from simcluster.memory_transport import ForkableEventLoop
+from simcluster.memory_transport import IDLE_THRESHOLD_SECONDS, ForkableEventLoop
 from tests.support.manual_clock import ManualClock
 from tests.support.step_counter import lines_run
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 #: The CRDs have about 110 and 330 kB, as those of common operators.
 FEWER_FIELDS, MORE_FIELDS = 2000, 6000
+
+
+class StoppedClockLoop(ForkableEventLoop):
+    """Short timers fire at once and the others never, so that a slow host runs no more lines than a fast one."""
+
+    def time(self) -> float:
+        return 0.0
+
+    def call_at(self, when: float, callback: Any, *args: Any, **kwargs: Any) -> asyncio.TimerHandle:
+        return super().call_at(0.0 if when <= IDLE_THRESHOLD_SECONDS else when, callback, *args, **kwargs)
 
 
 def make_writes(client: RestClient, group: str, field_count: int) -> dict[str, Callable[[], Awaitable[object]]]:
@@ -62,7 +73,7 @@ def make_writes(client: RestClient, group: str, field_count: int) -> dict[str, C
 
 def count_extra_lines(directory: Path) -> dict[str, int]:
     """Returns, for each write, how many more lines the event loop's thread runs for the larger object."""
-    loop = ForkableEventLoop()
+    loop = StoppedClockLoop()
     asyncio.set_event_loop(loop)
     plane = ControlPlane(directory, ManualClock())  # periodic tasks would add lines
     loop.run_until_complete(plane.start())

@@ -199,6 +199,7 @@ def test_writes_through_a_mapping_are_not_lost(node: Node, monkeypatch: pytest.M
     assert not node.b.exists()
 
 
+@pytest.mark.long
 def test_files_that_arrive_during_a_backup_make_the_next_read_no_others(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -219,6 +219,7 @@ async def test_a_whole_tree_is_streamed_and_compared_by_content(pair: Pair) -> N
                 os.removexattr(tree / "dir", "trusted.overlay.opaque")
 
 
+@pytest.mark.long
 async def test_what_the_destination_cannot_store_marks_its_replica(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     """It may not create devices, as in a container, and ext4 has only one block for a file's attributes."""
     prefix = "setpriv", "--bounding-set=-mknod", "--inh-caps=-mknod"

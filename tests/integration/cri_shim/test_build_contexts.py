@@ -86,6 +86,7 @@ async def test_an_ignore_file_may_be_a_link_out_of_the_context(shim: Node, conte
     await build(shim, context, BASE, "COPY . /src", "RUN test -e /src/code/main -a ! -e /src/edited")
 
 
+@pytest.mark.long
 async def test_a_base_from_a_registry_is_refreshed_only_by_pull(shim: Node, context: Path, registry: Registry) -> None:
     base = f"{registry.address}/team/base:1"
     lines = f"FROM {base} AS pulled", BASE, "RUN --mount=from=pulled,target=/m cp /m/note /"

@@ -107,6 +107,7 @@ def test_three_nodes_send_once_and_another_takes_over(site: Site) -> None:
     assert site.run(3, "bc") == ["Resolved: disk on node b"]
 
 
+@pytest.mark.long
 def test_a_dns_zone_without_its_opt_in_is_reported_before_any_renewal(site: Site) -> None:
     site.set_settings(acmeEmail="a@example.org")
     site.cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "skiff-acme"}})
@@ -206,6 +207,7 @@ def test_a_pending_import_sends_no_heartbeat_for_its_source(site: Site) -> None:
     assert site.inbox.heartbeats == 0
 
 
+@pytest.mark.long
 def test_a_namespace_that_cannot_be_listed_hides_no_other(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def create_stuck_pod(namespace: str, name: str) -> None:
         spec = {"nodeSelector": {"no": "node"}, "containers": [{"name": "a", "image": "a"}]}
@@ -242,6 +244,7 @@ def full_volume(namespace: str, name: str) -> Finding:
     )
 
 
+@pytest.mark.long
 def test_an_upgrade_neither_resolves_nor_repeats_an_alert(site: Site) -> None:
     group = "node/b/sized-volumes-in-shop"
     site.findings = {"b": [full_volume("shop", "db"), full_volume("shop", "db2")]}

@@ -62,6 +62,7 @@ def test_an_operator_may_poll(cluster: Cluster, monkeypatch: pytest.MonkeyPatch)
         cluster.wait_until_idle()
 
 
+@pytest.mark.long
 def test_kopf_logs_in_on_a_machine_without_a_kubeconfig(tmp_path: Path) -> None:
     (tmp_path / "test_first.py").write_text(KOPF_TEST)
     environment = os.environ | {"HOME": str(tmp_path), "KUBECONFIG": "", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}

@@ -165,6 +165,7 @@ def test_a_failed_save_starts_the_pods_again(site: Site) -> None:
     assert site.data == {"data": None}
 
 
+@pytest.mark.long
 def test_pods_start_at_once_after_a_long_restore(site: Site) -> None:
     site.cluster.apply(*(workload(kind, f"{kind.lower()}:1") for kind in ("StatefulSet", "DaemonSet", "Job")))
     upgrade(site)

@@ -77,7 +77,12 @@ def interrupt_and_continue(site: Site, is_last: Callable[[int, str], object], is
 
 @pytest.mark.parametrize(
     ("write", "is_undone"),
-    [("DELETE .*/pods/", False), ("PUT .*/web", False), ("DELETE .*/statefulsets/", True), (STARTED, False)],
+    [
+        pytest.param("DELETE .*/pods/", False, marks=pytest.mark.long),
+        pytest.param("PUT .*/web", False, marks=pytest.mark.long),
+        ("DELETE .*/statefulsets/", True),
+        (STARTED, False),
+    ],
 )
 def test_an_interruption_in_each_phase(site: Site, write: str, is_undone: bool) -> None:
     assert interrupt_and_continue(site, lambda _, request: re.match(write, request), is_undone)

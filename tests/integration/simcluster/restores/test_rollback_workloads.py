@@ -42,6 +42,7 @@ def test_each_kind_goes_back_and_the_undo_returns(site: Site) -> None:
     assert (contents(site.objects()), site.data) == (new, {"data": "schema 2"})
 
 
+@pytest.mark.long
 def test_after_the_owner_has_tried_to_undo_the_rollout(site: Site) -> None:
     """The objects are as in the backup then, but the newer pods stay, since the older ones reject the data."""
 
@@ -64,6 +65,7 @@ def test_after_the_owner_has_tried_to_undo_the_rollout(site: Site) -> None:
     assert site.started() - {"cron:1"} == {"db:1", "web:1"}
 
 
+@pytest.mark.long
 def test_a_backup_from_just_before_a_prepared_rollout(site: Site) -> None:
     specs: list[tuple[str, str, Obj]] = [
         ("Deployment", "paused", {"paused": True}),
@@ -108,6 +110,7 @@ def test_retention_policies_delete_no_pvc(site: Site, service: str) -> None:
     assert (site.running(), claims()) == before
 
 
+@pytest.mark.long
 def test_immutable_fields(site: Site) -> None:
     def manifests(version: str) -> list[Obj]:
         return [
@@ -148,6 +151,7 @@ def test_a_job_repeats_the_work_whose_data_went_back(site: Site) -> None:
     assert not site.get("job/import")["status"].get("completedIndexes")
 
 
+@pytest.mark.long
 def test_a_moved_tag_is_pinned(site: Site) -> None:
     def report(name: str, digit: str) -> None:
         site.cluster.wait_until_idle()

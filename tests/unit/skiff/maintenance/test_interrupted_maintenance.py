@@ -19,10 +19,18 @@ from tests.unit.skiff.maintenance.fake_cluster import FakeCluster
     ("kind", "broken", "changed", "result"),
     [
         ("Reboot", "", "bac", "rebooted: b, a, c"),
-        ("Reboot", "b", "b", "stopped at node b: timed out after 300 s waiting for it to respond"),
-        ("Reboot", "db-1", "b", "waiting for StatefulSet shop/db to be Ready again"),
-        ("Reboot", "web-1x", "", "`skiff node reboot b a c` continues"),
-        ("Upgrade", "", "bac", "upgraded to 2: b, a, c"),
+        pytest.param(
+            "Reboot",
+            "b",
+            "b",
+            "stopped at node b: timed out after 300 s waiting for it to respond",
+            marks=pytest.mark.long,
+        ),
+        pytest.param(
+            "Reboot", "db-1", "b", "waiting for StatefulSet shop/db to be Ready again", marks=pytest.mark.long
+        ),
+        pytest.param("Reboot", "web-1x", "", "`skiff node reboot b a c` continues", marks=pytest.mark.long),
+        pytest.param("Upgrade", "", "bac", "upgraded to 2: b, a, c", marks=pytest.mark.long),
         ("Upgrade", "b", "b", "stopped at node b: its upgrade failed, and it was rolled back"),
     ],
 )

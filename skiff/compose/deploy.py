@@ -210,7 +210,7 @@ class Deployer:
         return states
 
     async def _observe(self, document: Document, revision: str) -> str:
-        """Watches a service's new containers for SETTLE_SECONDS. Returns why one may have exited, or ""."""
+        """Watches a service's containers for SETTLE_SECONDS. Returns why one may have exited, or ""."""
 
         async def observe(pod: Obj) -> str:
             try:
@@ -221,7 +221,8 @@ class Deployer:
                 self._project.warnings.append(f"an early crash of {document.service} may go unnoticed: {error}")
             return ""
 
-        pods = await self._pods(document, revision) if document.service in self.started else []
+        # Also those of an unchanged service: after a reboot or the loss of a node, their status is stale.
+        pods = await self._pods(document, revision)
         doubts = await asyncio.gather(asyncio.sleep(SETTLE_SECONDS, ""), *map(observe, filter(is_running, pods)))
         return next(filter(None, doubts), "")
 
@@ -278,6 +279,8 @@ class Deployer:
 
     async def _pods(self, document: Document, revision: str) -> list[Obj]:
         pods = await self._objects.pods(document.service)
+        if document.kind != "Job":  # an evicted pod stays for months, and says nothing about its successors
+            pods = [pod for pod in pods if not _has_exited(pod)]
         return [pod for pod in pods if _revision(pod) == revision and "deletionTimestamp" not in pod["metadata"]]
 
     async def _stop_if_completed(self, document: Document, pods: Sequence[Obj]) -> None:

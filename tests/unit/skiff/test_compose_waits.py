@@ -11,6 +11,7 @@ from apimachinery import Obj
 from kubeclient.rest import error_from_response
 from kubeclient.websocket import ERROR, StreamError, encode_channel_message
 from skiff.compose import deploy, liveness, manifests
+from skiff.compose.documents import Document
 from skiff.errors import CommandError
 from tests.unit.skiff.test_compose import project_of
 
@@ -118,3 +119,45 @@ async def test_closed_output_is_no_exit(has_exited: bool, monkeypatch: pytest.Mo
     pod = {"kind": "Pod", "metadata": {"name": "app", "namespace": "shop"}, "spec": {"containers": [{"name": "app"}]}}
     with pytest.raises(StreamError) if has_exited else nullcontext():
         await liveness.require_running(Mock(), pod, 0.5)
+
+
+async def applied_project(monkeypatch: pytest.MonkeyPatch) -> tuple[AsyncMock, Document, Obj]:
+    """Returns the objects of a project after `up`, the document of its one service, and its running pod."""
+    monkeypatch.setattr(deploy, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(deploy, "POLL_SECONDS", 0)
+    project = project_of(app={})
+    project.images = {"app": {"config": {}}}
+    [document] = (document for document in manifests.convert(project) if document.kind == "Deployment")
+    objects = AsyncMock(project=project, timeout=60, report=print)
+    objects.workload.return_value = None
+    objects.pods.return_value = []
+    first = deploy.Deployer(objects)
+    monkeypatch.setattr(first, "_settle", AsyncMock())
+    await first.apply([document], conditions={"app": deploy.STARTED})
+    workload = objects.workload.return_value = objects.client.get.return_value = objects.client.patch.call_args.args[1]
+    workload["spec"]["template"]["spec"]["restartPolicy"] = "Always"
+    status = {"containerStatuses": [{"name": "app", "restartCount": 0, "state": {"running": {}}}]}
+    return objects, document, workload["spec"]["template"] | {"status": status}
+
+
+async def test_the_status_from_a_lost_node_does_not_confirm_an_unchanged_service(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    objects, document, pod = await applied_project(monkeypatch)
+    objects.pods.return_value = [pod]
+    monkeypatch.setattr(liveness, "require_running", AsyncMock(side_effect=error_from_response(500, b"no route")))
+    with pytest.raises(CommandError, match="cannot confirm that service app runs"):
+        await deploy.Deployer(objects).apply([document], conditions={"app": deploy.STARTED})
+
+
+@pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
+async def test_a_pod_that_was_evicted_earlier_does_not_complete_its_service(
+    phase: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    objects, _, pod = await applied_project(monkeypatch)
+    exited = {"name": "app", "restartCount": 0, "state": {"terminated": {"exitCode": 0}}}
+    evicted = pod | {"status": {"phase": phase, "containerStatuses": [exited]}}
+    objects.pods.side_effect = [[evicted]] * 3 + [[evicted, pod]] * 9
+    monkeypatch.setattr(liveness, "require_running", AsyncMock())
+    await deploy.Deployer(objects).restart(["app"])
+    assert objects.client.patch.call_args.args[1]["spec"] == {"replicas": 1}

@@ -84,7 +84,7 @@ class BuildahImageBuilder:
         async def find(name: str) -> NodeImage | None:
             if (image := await images.find(name)) and (descriptor := await images.descriptor(image.id)):
                 known_layers.update(await images.layers(image.id))
-                return NodeImage(image.id, descriptor, dict(image.config))
+                return NodeImage(image.id, descriptor, dict(image.config), image.is_loaded_as(parse_reference(name)))
             return None
 
         def find_from_thread(name: str) -> NodeImage | None:
@@ -168,7 +168,10 @@ class BuildahImageBuilder:
         (work_dir / "registries.conf").write_text(registries_conf(RegistryHosts(self.mirrors)))
         registry_flags = [f"--registries-conf={work_dir}/registries.conf", *_policy_flags(work_dir)]
         registry_flags += options.registry_flags
-        bases = BaseImages(self._buildah, find_on_node, self.containerd, work_dir, options.pull, registry_flags)
+        outdated = self.directory / "outdated-bases"
+        bases = BaseImages(
+            self._buildah, find_on_node, self.containerd, work_dir, outdated, options.pull, registry_flags
+        )
         inputs = BuildInputs(dockerfile, context, options, bases, self.directory)
         version = parse_version(self._buildah("--version"))
         storage = os.path.realpath(self.directory)

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -290,7 +291,11 @@ class ImageLoader:
 
     async def _set_names(self, manifest: bytes, names: Sequence[str], lease: str) -> None:
         media_type = json.loads(manifest).get("mediaType") or MANIFEST_TYPE
-        labels = {**MANAGED_LABELS, LOADED_LABEL: str(self._content.clock.now())}
+        # Nodes copy the build with the latest time, so that must grow even after the clock was set back.
+        replaced = [record for record in await self._content.names() if record.name in names]
+        previous = max((float(record.labels.get(LOADED_LABEL, 0)) for record in replaced), default=0.0)
+        loaded_at = max(self._content.clock.now(), math.nextafter(previous, math.inf))
+        labels = {**MANAGED_LABELS, LOADED_LABEL: str(loaded_at)}
         for name in names:
             name_labels = (
                 labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from apimachinery import Obj
+from component_base.durability import write_private
 from cri_shim.images.dockerfile.rewrite import BaseImage
 from cri_shim.images.image_build import encode_json, sha256_digest
 from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
@@ -24,6 +25,8 @@ class NodeImage(NamedTuple):
     #: The OCI descriptor of its manifest.
     descriptor: Obj
     config: Obj
+    #: Whether it was built or loaded under this name, and not pulled.
+    is_loaded: bool
 
 
 @dataclass
@@ -36,6 +39,8 @@ class BaseImages:
     #: containerd's root directory.
     containerd: Path
     work_dir: Path
+    #: Has a file for each of the node's images for which `--pull` has found a newer one.
+    outdated_dir: Path
     pull_policy: str
     pull_flags: Sequence[str]
     _found: dict[tuple[str, str], BaseImage] = field(default_factory=dict)
@@ -55,14 +60,24 @@ class BaseImages:
     def _fetch(self, name: str, platform: str) -> tuple[str, Obj]:
         reference = parse_reference(name)
         is_local = reference.domain == LOCAL_DOMAIN
-        image = self.find_on_node(name) if is_local or self.pull_policy != "always" else None
-        if image and platform.split("/")[1:2] in ([], [image.config.get("architecture")]):
+        image = self.find_on_node(name)
+        if image and platform.split("/")[1:2] not in ([], [image.config.get("architecture")]):
+            image = None
+        if image and (is_local or (self.pull_policy != "always" and not self._is_outdated(name, image))):
             return image.id if self._has(image.id) else self._import(image), image.config
         if is_local:
             raise ValueError(f"this node has no image {name}{platform and ' for '}{platform}; build or load it first")
         flags = [*self.pull_flags, *([f"--platform={platform}"] if platform else [])]
         image_id = self.buildah("pull", f"--policy={self.pull_policy}", *flags, name)
+        if image and image.id.removeprefix("sha256:") != image_id:  # the next build must not return to it
+            write_private(self._outdated_marker(name, image), b"")
         return image_id, json.loads(json.loads(self.buildah("inspect", "--type=image", image_id))["Config"])
+
+    def _is_outdated(self, name: str, image: NodeImage) -> bool:
+        return not image.is_loaded and self._outdated_marker(name, image).exists()
+
+    def _outdated_marker(self, name: str, image: NodeImage) -> Path:
+        return self.outdated_dir / sha256_digest(f"{parse_reference(name)} {image.id}".encode())
 
     def _has(self, image_id: str) -> bool:
         if self._stored is None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from component_base import mount_table, mounting
+from component_base.clock import SystemClock
 from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
 from cri_shim.images.image_store import open_images
 from tests.integration.cri_shim.node import Node
@@ -94,6 +95,33 @@ async def test_a_base_from_a_registry_is_refreshed_only_by_pull(shim: Node, cont
     await registry.push(small_image("second"), "team/base", "1")
     assert await build(shim, context, *lines) == first
     await build(shim, context, *lines, "RUN grep second /note", options=("--tls-verify=false", "--pull"))
+
+
+async def test_the_build_after_a_pull_does_not_return_to_the_nodes_older_base(
+    shim: Node, context: Path, registry: Registry
+) -> None:
+    base = f"{registry.address}/team/shared:1"
+    await registry.push(small_image("first"), "team/shared", "1")
+    async with open_images(f"unix://{shim.containerd_socket}") as images:
+        await images.pull(base, None)
+    await registry.push(small_image("second"), "team/shared", "1")
+    lines = f"FROM {base}", "LABEL a=b"
+    refreshed = await build(shim, context, *lines, options=("--tls-verify=false", "--pull"))
+    assert await build(shim, context, *lines) == refreshed
+
+
+async def test_a_later_build_is_the_newer_one_after_the_clock_was_set_back(
+    shim: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now = SystemClock().now()
+    times = []
+    async with open_images(f"unix://{shim.containerd_socket}") as images:
+        for text, time in (("first", now + 86_400), ("second", now)):
+            monkeypatch.setattr(SystemClock, "now", lambda _, time=time: time)
+            image = await images.find(await images.load_built(small_image(text)))
+            assert image is not None
+            times.append(image.loaded_at["skiff.local/small:1"])
+    assert times[0] < times[1]
 
 
 @pytest.mark.long

@@ -75,7 +75,7 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
         detail = (
             f"the latest in {location} is {ages.human_duration(max(0, now - last))} old"
             if last
-            else f"none in {location} yet"
+            else f"no scheduled one in {location} yet"
         )
         return Finding(
             subject,

@@ -303,7 +303,7 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, report: Reporter
 
 
 def _list_files(layout: Layout) -> None:
-    directories = {layout.auto_backups, layout.auto_backups.joinpath("before-maintenance")}
+    directories = {layout.auto_backups, layout.maintenance_backups}
     rows = []
     with suppress(CommandError):  # backups are needed most when the settings are damaged
         if (planned := settings.require(layout).backups) and planned.folder:

@@ -124,7 +124,7 @@ async def _prepare(operation: coordinator.Maintenance, plan: Plan, files: Mappin
 
 def _save_datastore(cluster: Cluster) -> Path:
     """Writes a backup file, and then removes the oldest of the earlier ones. Raises OSError too."""
-    directory = cluster.layout.auto_backups.joinpath("before-maintenance")
+    directory = cluster.layout.maintenance_backups
     make_directories(directory.parent, 0o700)
     make_directories(directory, 0o700)
     file = directory / f"skiff-{datetime.fromtimestamp(cluster.clock.now(), UTC):%Y%m%dT%H%M%SZ}.tar"

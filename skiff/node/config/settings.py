@@ -104,6 +104,7 @@ class Layout:
         self.history = state / "history"
         self.clock_history = state / "clock-history.json"
         self.auto_backups = state / "auto-backups"
+        self.maintenance_backups = self.auto_backups / "before-maintenance"
         #: The credentials of backups to repositories, and restic's caches.
         self.backup_credentials = state / "backup-credentials.json"
         self.backup_repository = state / "backup-repository.json"  # the schedule of an earlier version

@@ -216,3 +216,8 @@ def test_a_lower_count_needs_confirmation_while_the_files_are_out_of_sight(host:
     host.backup("schedule", "files", host.nas, "--keep=28")
     host.unmount()
     assert "is not mounted" in host.backup("schedule", "files", "--keep=2", code=1)
+
+
+def test_status_does_not_deny_the_backups_that_are_not_scheduled(host: Host) -> None:
+    [finding] = schedules.check_backup_schedules(settings.require(host.layout), host.layout, time.time())
+    assert finding.detail == f"no scheduled one in {host.layout.auto_backups} yet"

@@ -33,7 +33,7 @@ async def test_a_crash_at_any_step_changes_nothing_about_the_result(
         fake = FakeCluster(tmp_path / str(step), monkeypatch)
         fake.broken.add(broken)
         await fake.submit(kind)
-        assert any(fake.layout.auto_backups.joinpath("before-maintenance").iterdir())
+        assert any(fake.layout.maintenance_backups.iterdir())
         was_killed = await fake.coordinate(killed_at=step)
         await fake.coordinate()
         assert result in fake.status["message"], step
@@ -75,7 +75,7 @@ async def test_one_operation_runs_at_a_time_and_three_backups_are_kept(fake: Fak
             await fake.submit("Reboot")
         await fake.coordinate()
         assert fake.status["phase"] == "Succeeded"
-    assert len(list(fake.layout.auto_backups.joinpath("before-maintenance").iterdir())) == 3
+    assert len(list(fake.layout.maintenance_backups.iterdir())) == 3
 
 
 async def test_a_failure_is_an_alert_without_the_nodes_own_words(fake: FakeCluster) -> None:

@@ -34,6 +34,12 @@ def is_serving(pod: Obj) -> bool:
     return is_condition_true(pod, "Ready") and not is_terminating(pod)
 
 
+def is_lost(pod: Obj) -> bool:
+    """Returns whether a taint of its node is deleting a pod that no controller replaces."""
+    is_tainted = find_condition(pod, "DisruptionTarget").get("reason") == "DeletionByTaintManager"
+    return is_tainted and is_terminating(pod) and controller_of(pod) is None
+
+
 def container_ids(pod: Obj) -> set[str]:
     """Returns the IDs of a pod's containers, shortened."""
     statuses = pod["status"].get("containerStatuses") or ()

@@ -15,7 +15,7 @@ from apimachinery import Obj
 from component_base.suggested_commands import shell_command
 from contracts.maintenance import MaintenanceSpec, cordoned_by
 from skiff.maintenance.plan import OVERRIDE
-from skiff.maintenance.snapshot import Snapshot, container_ids, is_serving, is_terminating, key_of, uid_of
+from skiff.maintenance.snapshot import Snapshot, container_ids, is_lost, is_serving, is_terminating, key_of, uid_of
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent.maintenance import JobReport
 from skiff.storage.agent.maintenance_job import JobState
@@ -23,6 +23,7 @@ from skiff.storage.cluster import is_ready
 
 #: How long everything must stay healthy before the next node. A pod without a probe is Ready until it crashes.
 MIN_HEALTHY_SECONDS = 10.0
+MAX_NAMED_PODS = 5
 
 
 class Step(StrEnum):
@@ -194,6 +195,11 @@ class _NodeTurn:
         return Wait(f"its {self.checkpoint.spec.type.lower()}", (StartJob(),))
 
     def restart(self) -> Decision:
+        # Once such a pod is gone, `verify` could not tell it from one that its owner has deleted.
+        if lost := list(filter(is_lost, self.snapshot.pods_on(self.checkpoint.node))):
+            names = ", ".join(map(key_of, lost[:MAX_NAMED_PODS]))
+            failure = f"it was down for so long that pods without a controller were deleted, such as {names}"
+            return replace(self.checkpoint, failure=f"{failure}; create them again")
         if self.report is None or self.report.state != JobState.SUCCEEDED:
             return Wait(f"its {self.checkpoint.spec.type.lower()}")
         if wait := self._wait_for_nodes():

@@ -147,3 +147,16 @@ def test_another_tenants_pod_does_not_count_for_a_workload() -> None:
     impostor["metadata"]["namespace"] = "other"
     snapshot = Snapshot(NODES, [pod("x-1", "a"), impostor], [controller("x", 2)])
     assert decision(Step.VERIFY, snapshot, ready_before={"x": 2}) == Wait("StatefulSet shop/x to be Ready again")
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason", "is_lost"),
+    [("", "DeletionByTaintManager", True), ("StatefulSet", "DeletionByTaintManager", False), ("", "", False)],
+)
+def test_a_slow_reboot_that_costs_a_pod_is_a_failure(kind: str, reason: str, is_lost: bool) -> None:
+    deleted = pod("x-1", "a", kind=kind)
+    deleted["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z"
+    deleted["status"]["conditions"] = [{"type": "DisruptionTarget", "status": "True", "reason": reason}]
+    checkpoint = MaintenanceCheckpoint(uid="1", spec=REBOOT, step=Step.RESTART, since=0)
+    result = decide(checkpoint, Snapshot(NODES, [deleted]), None, 400)
+    assert (isinstance(result, MaintenanceCheckpoint) and "shop/x-1" in result.failure) == is_lost

@@ -8,6 +8,7 @@ import msgspec
 
 from component_base.clock import SystemClock
 from component_base.durability import atomic_write
+from component_base.responsive_directories import make_responsive_directory
 from contracts.history import SPOOL_SUFFIX, Entry
 from skiff.errors import CommandError
 from skiff.node.config import settings
@@ -37,7 +38,10 @@ def _write(layout: Layout, action: str, result: str, message: str, start: float)
     with suppress(OSError, CommandError):  # the history never fails a command
         node = settings.require(layout)
         directory = history_directory(node, layout)
-        if directory is None or len(list(directory.glob(f"*{SPOOL_SUFFIX}"))) >= MAX_FILES:
+        if directory is None:
+            return
+        make_responsive_directory(directory)
+        if len(list(directory.glob(f"*{SPOOL_SUFFIX}"))) >= MAX_FILES:
             return
         entry = Entry(
             category="operation",
@@ -48,6 +52,5 @@ def _write(layout: Layout, action: str, result: str, message: str, start: float)
             warning=result != "Succeeded",
             object=f"Node/{node.node_name}",
         )
-        directory.mkdir(0o700, exist_ok=True)
         with atomic_write(directory / f"{os.urandom(8).hex()}{SPOOL_SUFFIX}", 0o644) as file:
             file.write(msgspec.json.encode(entry))

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from component_base.durability import make_directories
+from component_base.responsive_directories import make_responsive_directory
 
 #: The datastore's files in a directory outside `member`, which may have other entries too.
 _DATASTORE_ENTRY = re.compile(r".*\.(wal|snap|tmp|db)(\.\w+)?")
@@ -40,7 +41,7 @@ def transfer_ownership(directory: Path, uid: int) -> list[Path]:
 
 def transfer_history(directory: Path, uid: int) -> Path:
     """Makes `uid` the owner of the history's directory. Raises OSError, also if it has somebody else's files."""
-    directory.mkdir(0o700, exist_ok=True)
+    make_responsive_directory(directory)
     names = os.listdir(directory)
     own = list(filter(_HISTORY_ENTRY.fullmatch, names))
     if directory.stat().st_uid != uid and len(own) < len(names):

@@ -101,12 +101,14 @@ def _open_contents(file: Path) -> Iterator[tuple[Format, Any]]:
         raise OSError("dpkg-deb cannot unpack it")
 
 
-def check_installable(file: Path, package: Package) -> None:
-    """Raises CommandError unless the file is that package, and this host can get its dependencies."""
+def check_installable(file: Path, package: Package, state_dir: Path) -> None:
+    """Raises CommandError unless the file is that package, and this node has or can get its dependencies."""
     if digest(file) != package.sha256:
         raise CommandError("its copy of the package has another checksum; run the command again")
     if package.format == "deb":
         _run(*_APT_INSTALL, "--download-only", str(file))
+    else:
+        _run_setup(file, "check", str(state_dir))
 
 
 def install(file: Path, package: Package) -> None:
@@ -115,10 +117,15 @@ def install(file: Path, package: Package) -> None:
         raise CommandError("its copy of the package has changed")
     if package.format == "deb":
         _run(*_APT_INSTALL, str(file))
-        return
+    else:
+        _run_setup(file, "install", "")  # the links to the commands exist already
+
+
+def _run_setup(file: Path, *arguments: str) -> None:
+    """Runs a tarball's own copy of deploy/package/setup."""
     with tempfile.TemporaryDirectory(dir=file.parent) as tree:
         _run("tar", "--extract", "--no-same-owner", "--strip-components=1", f"--file={file}", f"--directory={tree}")
-        _run("sh", f"{tree}/setup", "install", "")  # the links to the commands exist already
+        _run("sh", f"{tree}/setup", *arguments)
 
 
 def _run(*command: str) -> None:

@@ -173,7 +173,7 @@ class NodeMaintenance:
         if self._pending is None:
             raise CommandError("no job is being prepared")
         if package := self._pending.job.package:
-            package_files.check_installable(self._store.package_path(package), package)
+            package_files.check_installable(self._store.package_path(package), package, self._session.layout.state)
         self._store.save(self._pending)
         self._pending = None
 

@@ -87,6 +87,7 @@ class FakeCluster(Cluster):
             "skiff.node.host.reboot.check_starts_at_boot": lambda _: None,
             "skiff.node.host.reboot.request": self._reboot,
             "skiff.node.host.installed_versions.current": lambda: "",
+            "skiff.node.host.package_files._run_setup": lambda *_: None,
             "skiff.node.host.package_files.install": lambda *_: self.changed.append(self._host),
             "skiff.node.supervisor.launch.start_detached": lambda layout, argv, _: maintenance_job.run(
                 layout, argv[-1]

@@ -53,6 +53,7 @@ def tarball(directory: Path, contents: dict[str, bytes] | None = None) -> Path:
     with tarfile.open(file := directory / "skiff.tgz", "w:gz") as archive:
         for name, content in (contents or package_contents()).items():
             member = tarfile.TarInfo(f"skiff-2/{name}")
+            member.mode = 0o755
             member.size = len(content)
             archive.addfile(member, io.BytesIO(content))
     return file

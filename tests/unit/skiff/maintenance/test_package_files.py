@@ -1,6 +1,7 @@
 """Packages are identified by their contents, and damage is found by reading them."""
 
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -8,7 +9,9 @@ import pytest
 
 from component_base.durability import write_file
 from skiff.errors import CommandError
+from skiff.node.config import settings
 from skiff.node.host import package_files
+from tests.unit.deploy.test_package_setup import SETUP
 from tests.unit.skiff.maintenance.objects import package_contents, tarball
 
 
@@ -45,3 +48,17 @@ def test_a_tarball_is_installed_by_its_own_script_unless_it_has_changed(tmp_path
     assert (tmp_path / "marker").read_text() == "install\n"
     with pytest.raises(CommandError, match="has changed"):
         package_files.install(tarball(tmp_path), package)
+
+
+def test_a_tarball_names_missing_programs_before_it_is_installed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DPKG_ROOT", str(tmp_path))
+    layout = settings.Layout.of(tmp_path / "state")
+    settings.save(layout.settings, settings.ClusterSettings(node_name="a"))
+    python = f'#!/bin/sh\nPATH=/nowhere exec {sys.executable} "$@"'
+    file = tarball(tmp_path, {"setup": SETUP.read_bytes(), "bin/python3.11": python.encode()})
+    package = package_files.Package("tgz", "amd64", "2", package_files.digest(file), 0, 0)
+    with pytest.raises(CommandError, match=r"missing on this host: .*containerd"):
+        package_files.check_installable(file, package, layout.state)
+    assert not any((tmp_path / "opt/skiff-cluster").iterdir())

@@ -409,8 +409,9 @@ def test_volumes_move_with_their_directory_and_can_be_read_without_skiff(site: S
 def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_device(site: Site) -> None:
     old, expected = site.host, site.acknowledged()
     skiff(old, "backup", "create", *REPOSITORY)
-    devices = old.sh("findmnt -rn -t xfs -o SOURCE | sort -u").split()
-    skiff(old, "delete", "--yes", "--grace-period=0")
+    mounts = map(str.split, old.sh("findmnt -rn -t xfs -o SOURCE,TARGET").splitlines())
+    devices = {device for device, target in mounts if target.startswith((f"{STATE}/", DISK))}
+    assert "not skiff's:" not in skiff(old, "delete", "--yes", "--grace-period=0")
     assert len(devices) == 2
     assert not old.sh(f"ls -A {DISK} | grep pool || true")
     attached = subprocess.check_output(["losetup", "--json"], text=True) or '{"loopdevices": []}'

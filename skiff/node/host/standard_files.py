@@ -12,7 +12,7 @@ from pathlib import Path
 
 from component_base import mount_table, subprocesses
 from component_base.durability import final_name, rename, write_file
-from contracts import pod_pause
+from contracts import pod_pause, system_oom
 from contracts.addons import CNI
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, standard_paths
@@ -33,6 +33,8 @@ KUBELET_ENTRIES = (
     "cni",
     "cpu_manager_state",
     "claimed_devices.json",
+    "clock-history.json",
+    system_oom.FILE,
     pod_pause.SOCKET,
 )
 #: The plugins that CNI providers expect on the host.

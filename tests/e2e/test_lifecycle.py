@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 
+from component_base.durability import final_name
 from skiff.node.config import settings
+from skiff.node.host.standard_files import KUBELET_ENTRIES
 from tests.e2e.cluster import Cluster, Kubectl, eventually
 from tests.support.hosts.host import SKIFF
 
@@ -77,6 +79,13 @@ def test_a_second_cluster_is_rejected_and_deleting_it_leaves_the_first_alone(clu
     # The bridge appears with the cluster's first pod, which may be now.
     assert before <= set(cluster.run("ip", "-brief", "link", "show", "type", "bridge").stdout.split()[:1])
     assert "kube-proxy" in cluster.run("nft", "list", "tables").stdout
+
+
+def test_delete_would_recognize_all_that_the_kubelet_has_written(cluster: Cluster) -> None:
+    """In /var/lib/kubelet, and on a disk of its own, `skiff delete` leaves every other name alone."""
+    layout = settings.Layout.of(cluster.directory)
+    names = {final_name(entry.name) for entry in layout.kubelet_root.iterdir()}
+    assert names - {*KUBELET_ENTRIES, "pki", layout.default_volumes.name} == set()
 
 
 @pytest.mark.parametrize("component", ["etcd", "apiserver"])

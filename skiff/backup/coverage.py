@@ -182,11 +182,10 @@ def ignored_annotations(pods: Sequence[Obj], claims: Sequence[Obj]) -> list[Rema
                 hint = f"its equivalent is the annotation {ours} on the {place}"
                 remark = Remark(namespace, f"backups ignore {key} of {kind} {_key(body)}", hint)
                 remarks[_key(body) if kind == "PVC" else namespace, key] = remark
-    for key, claim in by_key.items():
-        try:
-            exclusions.of_claim(claim)
-        except ValueError as error:
-            remarks[key, ""] = Remark(key.partition("/")[0], f"nothing of PVC {key} is excluded", str(error))
+    for claim, _, error in exclusions.of_claims(claims):
+        if error:
+            key = _key(claim)
+            remarks[key, ""] = Remark(key.partition("/")[0], f"nothing of PVC {key} is excluded", error)
     return sorted(remarks.values(), key=str)
 
 
@@ -197,10 +196,9 @@ def excluded_by_volume(claims: Iterable[Obj], volumes: Iterable[Obj]) -> dict[st
     """
     names = {field(volume, "spec.claimRef.uid"): volume["metadata"]["name"] for volume in volumes}
     found = {}
-    for claim in claims:
-        with suppress(ValueError):
-            if (name := names.get(claim["metadata"]["uid"])) and (paths := exclusions.of_claim(claim)):
-                found[name] = paths
+    for claim, paths, _ in exclusions.of_claims(claims):
+        if paths and (name := names.get(claim["metadata"]["uid"])):
+            found[name] = paths
     return found
 
 

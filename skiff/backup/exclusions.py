@@ -6,9 +6,11 @@ Paths are relative to the volume, and WHOLE_VOLUME stands for all of it.
 
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
+from urllib.parse import quote
 
 from apimachinery import Obj
 from component_base import xattrs
@@ -22,6 +24,9 @@ from skiff.node.sandbox.volume_access import Confinement
 
 #: Annotations of a PVC: "true", and directories separated by commas.
 EXCLUDE, EXCLUDE_PATHS = "backup.skiff.dev/exclude", "backup.skiff.dev/exclude-paths"
+#: For the directories of all PVCs in a namespace, URL-encoded as in a snapshot's tags. All namespaces share the size
+#: limits of a node's snapshot and of the manifest.
+MAX_NAMESPACE_BYTES = 32 << 10
 #: By the file that marks its data directory: a database, whose subdirectories belong to it.
 _DATABASES = {
     "PG_VERSION": "PostgreSQL",
@@ -49,6 +54,31 @@ def of_claim(claim: Obj) -> tuple[str, ...]:
         if path.is_absolute() or not path.parts or ".." in path.parts or "*" in text or not text.isprintable():
             raise ValueError(f"{EXCLUDE_PATHS}: {text[:80]!r} must be a path relative to the volume, without wildcards")
     return normalize([str(PurePosixPath(text)) for text in texts])
+
+
+def of_claims(claims: Iterable[Obj]) -> Iterator[tuple[Obj, tuple[str, ...], str]]:
+    """Yields each PVC, what it excludes, and why its annotations are ignored, or "".
+
+    The oldest PVCs of a namespace come first, so that a new one does not take their part of MAX_NAMESPACE_BYTES.
+    """
+    used = Counter[str]()
+    for claim in sorted(claims, key=_creation_order):
+        try:
+            paths = of_claim(claim)
+        except ValueError as error:
+            yield claim, (), str(error)
+            continue
+        namespace = claim["metadata"]["namespace"]
+        size = 0 if WHOLE_VOLUME in paths else len(quote(",".join(paths)))
+        if used[namespace] + size > MAX_NAMESPACE_BYTES:
+            yield claim, (), f"{EXCLUDE_PATHS} may have {MAX_NAMESPACE_BYTES} bytes in a whole namespace; remove some"
+        else:
+            used[namespace] += size
+            yield claim, paths, ""
+
+
+def _creation_order(claim: Obj) -> tuple[str, str]:
+    return claim["metadata"].get("creationTimestamp") or "", claim["metadata"]["name"]
 
 
 def normalize(paths: Sequence[str]) -> tuple[str, ...]:

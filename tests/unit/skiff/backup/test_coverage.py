@@ -1,11 +1,15 @@
 """Which volumes are named as left out, and which copy wins over a backup with exclusions."""
 
+import json
+
 import pytest
 
 from apimachinery import Obj
 from contracts.storage_operations import HostPath, ScheduleSpec
 from skiff.backup import copy_choice, coverage, exclusions, host_paths
+from skiff.backup.catalog import NodeBackup, VolumeBackup
 from skiff.backup.copy_choice import Candidate, DoubtfulChoiceError, Goal, Kind
+from skiff.storage.relay.gateway import MAX_SNAPSHOT_BYTES
 from tests.unit.skiff.backup.fakes import manifest, saved_volume
 
 USES_CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
@@ -110,3 +114,26 @@ def test_the_state_before_a_rollback_is_only_taken_on_request() -> None:
     assert copy_choice.choose_backup(backups).id == "bbbb1"
     assert copy_choice.choose(candidates, ("pvc-1",), Goal.CONTINUE).chosen.name == "bbbb1"
     assert copy_choice.choose(candidates, ("pvc-1",), Goal.OVERWRITE, "bbbb2").chosen.name == "bbbb2"
+
+
+@pytest.mark.parametrize("path", ["é" * 500, '"' * 1000], ids=["long in tags", "long in JSON"])
+def test_the_exclusions_of_one_namespace_leave_room_for_the_others(path: str) -> None:
+    claims = [claim({exclusions.EXCLUDE_PATHS: path}, f"{number:036}") for number in range(400)]
+    for body in claims:
+        body["metadata"] |= {"name": body["metadata"]["uid"], "creationTimestamp": "2026-02-01T00:00:00Z"}
+    oldest, foreign, whole = (body["metadata"] for body in claims[-3:])
+    oldest["creationTimestamp"] = "2026-01-01T00:00:00Z"
+    foreign["namespace"] = "wiki"
+    whole["annotations"] = {exclusions.EXCLUDE: "true"}
+    owners = {f"pvc-{body['metadata']['uid']}": body["metadata"] for body in claims}
+    volumes = [{"metadata": {"name": name}, "spec": {"claimRef": owner}} for name, owner in owners.items()]
+
+    excluded = coverage.excluded_by_volume(claims, volumes)
+
+    stored = {name: VolumeBackup(snapshot="a" * 64, excluded=excluded.get(name, ())) for name in owners}
+    part = NodeBackup(node="w", cluster_id="ours", time=1, volumes=dict.fromkeys(owners, "shop/data"), stored=stored)
+    assert len(json.dumps(part.tags())) < MAX_SNAPSHOT_BYTES / 4
+    assert {f"pvc-{owner['uid']}" for owner in (oldest, foreign, whole)} <= excluded.keys()
+    assert [remark.text for remark in coverage.ignored_annotations([], claims)] == [
+        f"nothing of PVC shop/{owner['name']} is excluded" for name, owner in owners.items() if name not in excluded
+    ]

@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from component_base.clock import SystemClock
+from component_base.safe_paths import is_normal_path
 from contracts.backup_manifests import Manifest
 from contracts.incarnation import RESUME_COMMAND
 from contracts.storage_operations import SHARED_WITH_ANNOTATION, WITHDRAW_ANNOTATION, HostPath
@@ -93,6 +94,8 @@ class ScheduleUpdate:
                     async with cluster.agent(entry.node, nodes.get(entry.node)) as agent:
                         found = await agent.call(NodeBackups.resolve_host_path, request)
                     entry = entries[str(entry)] = replace(entry, realPath=found.realPath, mounts=found.mounts)
+                    if not (entry.real.startswith("/") and is_normal_path(entry.real[1:])):
+                        raise CommandError(f"{entry}: its node has reported an invalid path; check that node")
                     if found.realPath:
                         self._report(f"{entry} leads to {found.realPath!r}")
                 repository = coverage.Mount("", True, str(planned.access.directory() or ""))
@@ -101,7 +104,9 @@ class ScheduleUpdate:
 
         if entries:
             run(self._layout, self._report, resolve)
-        return replace(planned, spec=replace(planned.spec, hostPaths=tuple(entries.values())))
+        resolved = tuple(entries.values())
+        host_paths.included(resolved)  # if a worker's paths exceed its limits, this must fail and not every backup
+        return replace(planned, spec=replace(planned.spec, hostPaths=resolved))
 
     def has_password(self, planned: StoredSchedule) -> bool:
         """Returns whether the schedule already had this repository, and this node its password."""

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
+from contracts.storage_operations import HostPath
 from skiff.backup import catalog, copy_choice, credentials
 from skiff.backup.capture.scan import CaptureError
 from skiff.backup.catalog import NodeBackup
@@ -89,3 +90,12 @@ def test_malformed_input_is_an_ordinary_error() -> None:
             protocol.take_message(bytearray(received))
     with pytest.raises(CaptureError):
         file_list.decode(b"x")
+
+
+@pytest.mark.parametrize("real_path", ["/srv/a/" + "é" * 600, "/srv/a/../b", "/srv/a/.", "b"], ids=lambda p: p[:11])
+def test_a_forged_real_path_does_not_get_into_the_schedule(site: FakeNode, real_path: str) -> None:
+    site.back_up()
+    found = [HostPath(node="w", path="/srv/a"), HostPath(node="w", path="/srv/b", realPath=real_path)]
+    site.overrides["w", NodeBackups.resolve_host_path] = AsyncMock(side_effect=found)
+    assert "w:/srv/" in site.skiff("backup schedule set --include-path=w:/srv/a --include-path=w:/srv/b", 1)
+    assert site.back_up() == []

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from component_base.safe_paths import open_regular, pinned_directory
 from skiff.compose.networking import unresolvable_container_names
 from skiff.compose.project import Project, object_name
 
@@ -41,10 +42,22 @@ def _texts(project: Project) -> Iterator[tuple[str, str]]:
     for root in sorted(roots):
         for file in _files(Path(root)):
             with suppress(OSError):
-                info = file.stat()
-                # Files of /proc and /sys have no blocks, and reading some of them has effects.
-                if info.st_blocks and info.st_size <= MAX_FILE_BYTES and file.is_file():
-                    yield str(file), file.read_text(errors="replace")
+                yield str(file), _read_small_file(Path(root), file)
+
+
+def _read_small_file(root: Path, file: Path) -> str:
+    """Returns the text of a file at or below `root`, or "" if it is large. Raises OSError.
+
+    A container may replace it meanwhile, so no link below `root` is followed.
+    """
+    path = Path(os.path.realpath(root), file.relative_to(root))
+    with pinned_directory("/", path.parent.parts[1:]) as directory:
+        info = (directory / path.name).lstat()
+        # Files of /proc and /sys have no blocks, and reading some of them has effects.
+        if not info.st_blocks or info.st_size > MAX_FILE_BYTES:
+            return ""
+        with open_regular(directory / path.name, os.O_RDONLY | os.O_NONBLOCK) as descriptor:
+            return os.read(descriptor, MAX_FILE_BYTES).decode(errors="replace")
 
 
 def _files(root: Path) -> list[Path]:

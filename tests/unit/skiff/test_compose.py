@@ -185,3 +185,20 @@ def test_a_read_only_mount_stays_read_only(kind: str, source: str) -> None:
     mounts = [mount | {"target": "/rw"}, mount | {"target": "/ro", "read_only": True}]
     (container,) = objects_of(web={"volumes": mounts})["Deployment/web"]["template"]["spec"]["containers"]
     assert {m["mountPath"]: m.get("readOnly", False) for m in container["volumeMounts"]} == {"/rw": False, "/ro": True}
+
+
+@pytest.mark.parametrize("swapped", ["conf", "conf/site"])
+def test_a_container_cannot_lead_the_search_for_names_out_of_its_bind_mount(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, swapped: str
+) -> None:
+    for name in ("mount/conf/site", "mount/plain", "host/conf/site", "single"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(docker_names.DOCKER_RESOLVER.ljust(5000))
+    (tmp_path / "link").symlink_to("single")
+    listings = {root: docker_names._files(root) for root in (tmp_path / "mount", tmp_path / "link")}
+    monkeypatch.setattr(docker_names, "_files", listings.get)
+    (tmp_path / "mount" / swapped).rename(tmp_path / "moved")
+    (tmp_path / "mount" / swapped).symlink_to(tmp_path / "host" / swapped)
+    project = project_of(web={"volumes": [{"type": "bind", "source": str(root)} for root in listings]})
+    docker_names.check(project)
+    assert [warning.split()[0] for warning in project.warnings] == [f"{tmp_path}/link", f"{tmp_path}/mount/plain"]

@@ -18,6 +18,8 @@ from skiff.ctl.targets import list_objects, parse_targets, target_for_resource
 from skiff.errors import CommandError
 
 _DEFAULT_SELECTOR_TAIL = 10
+#: With a prefix, a longer line is split, since a container may never end it.
+_MAX_LINE_BYTES = 1 << 20
 
 
 @command("logs", "selector container")
@@ -116,6 +118,9 @@ async def print_log(chunks: AsyncIterable[bytes], prefix: bytes) -> None:
             click.echo(chunk, nl=False)
             continue
         *complete_lines, rest = (rest + chunk).split(b"\n")
+        if len(rest) > _MAX_LINE_BYTES:
+            complete_lines.append(rest)
+            rest = b""
         click.echo(b"".join(prefix + line + b"\n" for line in complete_lines), nl=False)
     if rest:
         click.echo(prefix + rest)

@@ -7,6 +7,7 @@ import io
 import json
 import tarfile
 import tempfile
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from kubeclient import websocket
 from kubeclient.kubeconfig import KubeConfig
 from skiff.ctl import streams
 from skiff.ctl.commands.cp import extract_tar, parse_remote_path
+from skiff.ctl.commands.logs import print_log
 from skiff.ctl.session import GlobalFlags, Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
 from skiff.errors import CommandError
@@ -138,3 +140,12 @@ async def test_a_stream_outlasts_a_reader_that_pauses(tmp_path: Path, monkeypatc
         )
         await session.close()
     assert (code, out.getvalue()) == (3, b"HELLO")
+
+
+async def test_an_endless_log_line_is_not_kept_in_memory(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
+    async def chunks() -> AsyncIterator[bytes]:
+        for _ in range(2):
+            yield b"x" * (2 << 20)
+            assert capsysbinary.readouterr().out.count(b"x") == 2 << 20
+
+    await print_log(chunks(), b"web | ")

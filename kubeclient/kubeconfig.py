@@ -12,8 +12,8 @@ import math
 import os
 import ssl
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from functools import partial
+from dataclasses import dataclass, field, replace
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -163,6 +163,15 @@ class KubeConfig:
                 raise KubeConfigError(f"the client certificate and its key do not match: {error.reason}") from error
         return context
 
+    def shared_ssl_context(self, *protocols: str) -> ssl.SSLContext:
+        """Returns `ssl_context`, reusing a recent one of the same configuration. The caller must not modify it.
+
+        Loading a key takes longer than most requests. The system's CAs may change, so their contexts are not reused.
+        """
+        if not self.ca:
+            return self.ssl_context(*protocols)
+        return _cached_ssl_context(replace(self, others=None, login=None), *protocols)
+
     def _verifying_context(self) -> ssl.SSLContext:
         if self.insecure:
             return tls_contexts.insecure_context()
@@ -172,6 +181,9 @@ class KubeConfig:
         from component_base import server_trust
 
         return server_trust.client_context(self.ca)
+
+
+_cached_ssl_context = lru_cache(maxsize=4)(KubeConfig.ssl_context)
 
 
 def _named_entry(document: Mapping[str, Any], plural: str, singular: str, name: str, path: Path) -> dict[str, Any]:

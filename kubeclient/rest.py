@@ -124,13 +124,14 @@ class RestClient:
             from kubeclient.httpx_transport import HttpxRoundTripper
 
             return HttpxRoundTripper(config.server, self._transport)
-        tls = config.ssl_context() if config.server.startswith("https") else None
+        is_https = config.server.startswith("https")
         if config.proxy:
             from kubeclient.httpx_transport import proxy_round_tripper
 
-            return proxy_round_tripper(config, tls)
+            return proxy_round_tripper(config, config.ssl_context() if is_https else None)
 
-        http2_tls = cache(partial(config.ssl_context, "h2", "http/1.1")) if tls is not None and self.use_http2 else None
+        tls = config.shared_ssl_context() if is_https else None
+        http2_tls = cache(partial(config.shared_ssl_context, "h2", "http/1.1")) if is_https and self.use_http2 else None
 
         def create_pool(server: str, connect_seconds: Callable[[], float]) -> ConnectionPool:
             return ConnectionPool(

@@ -2,21 +2,24 @@
 
 import re
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
 from component_base.suggested_commands import shell_command
 from contracts.problems import PVC, Problem
-from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Diagnosis, Finding, Verdict, causes_first
 from diagnostics.why.objects import namespace_of, reference
 from diagnostics.why.text import join, printable
 
+if TYPE_CHECKING:  # the health checks of a healthy cluster do not need it
+    from diagnostics.why.evidence import Evidence
+
 MAX_SECTION_LINES = 8
 
 
-def build_diagnosis(obj: Obj, findings: Iterable[Finding], evidence: Evidence) -> Diagnosis:
+def build_diagnosis(obj: Obj, findings: Iterable[Finding], evidence: "Evidence") -> Diagnosis:
     """Merges findings with the same cause, and decides the verdict. All text passes `printable` here."""
     merged: dict[tuple[str, str], Finding] = {}
     for finding in causes_first(findings):

@@ -1,6 +1,7 @@
 """`skiff alerts`: the cluster's problems, and notifications about them."""
 
 import base64
+import os
 import re
 from functools import partial
 from pathlib import Path
@@ -238,7 +239,8 @@ def check(scheduled: bool, state_dir: Path) -> None:
         monitor = Monitor(settings.require(layout), layout, SystemClock(), warn)
         attempts = 1 if scheduled else 3
         is_published = acquired and any(monitor.run(take_over=not scheduled) for _ in range(attempts))
-    if not scheduled:
-        if not is_published:
-            fail("another node has updated the list at the same time; run this again")
-        click.echo("the results are published; `skiff alerts list` on a control-plane node shows them")
+    if scheduled:
+        os._exit(0)  # nothing is buffered, and freeing all modules takes longer than most checks
+    if not is_published:
+        fail("another node has updated the list at the same time; run this again")
+    click.echo("the results are published; `skiff alerts list` on a control-plane node shows them")

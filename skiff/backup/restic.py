@@ -106,18 +106,16 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
     environment: Mapping[str, str] = {}
 
     @classmethod
-    def from_flags(
-        cls, location: str, password_file: Path | None, variables: Mapping[str, str] = os.environ
-    ) -> "RepositoryAccess":
+    def from_flags(cls, location: str, password_file: Path | None) -> "RepositoryAccess":
         """Returns a restic repository's location and credentials, from command-line flags and environment variables.
 
         A worker node's password selects that worker's own repository below `location`. Raises CommandError or OSError.
         """
-        return cls.of(location, read_password(password_file), variables)
+        return cls.of(location, read_password(password_file), os.environ)
 
     @classmethod
     def of(cls, location: str, password: str, variables: Mapping[str, str]) -> "RepositoryAccess":
-        """Like `from_flags`, with the password itself. Raises CommandError."""
+        """Like `from_flags`, with the password and the variables themselves. Raises CommandError."""
         if location.startswith("s3://"):
             raise CommandError("--repository: include the S3 endpoint, like s3:https://HOST/BUCKET")
         if _BACKEND.match(location):

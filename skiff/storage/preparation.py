@@ -26,7 +26,7 @@ from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
-from skiff.storage.agent_client import Agent, AgentError, UnknownMethodError
+from skiff.storage.agent_client import Agent, AgentError
 from skiff.storage.cluster import Volume, describe_claims, is_declared_off, is_ready
 from skiff.storage.copying import GroupCopy
 from skiff.storage.operation import ClaimedOperation
@@ -214,8 +214,7 @@ class Preparation:
     async def _reserve(self, destination: Agent) -> None:
         """Takes the room in its pool. The Node's report is behind, so it lacks what other transfers have just taken."""
         if claims := {volume.name: volume.claim for volume in self._volumes if volume.claim.is_sized}:
-            with suppress(UnknownMethodError):  # earlier versions reserve it later
-                await destination.call(NodeVolumes.reserve, claims)
+            await destination.call(NodeVolumes.reserve, claims)
 
     @property
     def _failover_command(self) -> str:

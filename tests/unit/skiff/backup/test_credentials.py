@@ -107,10 +107,9 @@ def test_restoring_keys_keeps_the_clusters_revocations(
         ("rclone:safe:b", "RCLONE_CONFIG_NAS_PASS RCLONE_CONFIG_PASS RCLONE_CONFIG_SAFE_REMOTE https_proxy"),
     ],
 )
-def test_only_the_backends_variables_are_taken(location: str, expected: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_backends_variables_are_taken(location: str, expected: str) -> None:
     names = """AWS_SECRET_ACCESS_KEY AWS_BEARER_TOKEN_BEDROCK B2_ACCOUNT_KEY AZURE_CLIENT_SECRET AZURE_OPENAI_API_KEY
         GOOGLE_PROJECT_ID GOOGLE_API_KEY OS_PASSWORD RESTIC_REST_PASSWORD https_proxy RCLONE_CONFIG_PASS
         RCLONE_CONFIG_NAS_PASS RCLONE_CONFIG_NAS_OLD_TYPE RCLONE_CONFIG_NAS_OLD_PASS RCLONE_CONFIG_PHOTOS_TOKEN"""
     variables = dict.fromkeys(names.split(), "marker") | {"RCLONE_CONFIG_SAFE_REMOTE": "nas:encrypted"}
-    monkeypatch.setenv("RESTIC_PASSWORD", "main")
-    assert sorted(RepositoryAccess.from_flags(location, None, variables).environment) == expected.split()
+    assert sorted(RepositoryAccess.of(location, "password", variables).environment) == expected.split()

@@ -20,7 +20,7 @@ from skiff.commands import volume_transfers
 from skiff.errors import CommandError
 from skiff.storage import node_loss
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
-from skiff.storage.agent_client import AgentError, UnknownMethodError
+from skiff.storage.agent_client import AgentError
 from skiff.storage.cluster import Volume
 from skiff.storage.copying import GroupCopy
 from skiff.storage.preparation import Preparation
@@ -29,7 +29,7 @@ from tests.unit.skiff.storage.test_workload_groups import READY
 
 REPLICA = "replica.0.100000"
 FOUND = Inventory(DiskReport(copies=(REPLICA,)), "/volumes", ())
-FULL, OLD = "the pool has only 0Mi left", "its version of skiff lacks NodeVolumes.reserve"
+FULL = "the pool has only 0Mi left"
 
 
 def sized(name: str, replica: Replica | None = None) -> Volume:
@@ -90,7 +90,7 @@ def preparation(spec: TransferSpec, errors: dict[str, str]) -> Preparation:
     async def agent(node: str) -> Mock:
         async def call(method: object, *_: object) -> object:
             if method is NodeVolumes.reserve and node in errors:
-                raise (UnknownMethodError if errors[node] == OLD else AgentError)(errors[node])
+                raise AgentError(errors[node])
             return FOUND if method is NodeVolumes.lock else 0
 
         return Mock(node=node, call=call)
@@ -100,7 +100,7 @@ def preparation(spec: TransferSpec, errors: dict[str, str]) -> Preparation:
     return Preparation(operation, [volume], Mock(set=AsyncMock(return_value=[])), Mock(get=agent), Mock())
 
 
-@pytest.mark.parametrize(("errors", "expected"), [({}, "b"), ({"b": FULL}, "c"), ({"b": OLD}, "b")])
+@pytest.mark.parametrize(("errors", "expected"), [({}, "b"), ({"b": FULL}, "c")])
 async def test_a_migration_passes_over_a_pool_that_another_has_just_filled(
     monkeypatch: pytest.MonkeyPatch, errors: dict[str, str], expected: str
 ) -> None:

@@ -80,6 +80,15 @@ class StorageWatch:
                 self._kill(path)
 
     async def _watch(self, client: RestClient, collection: str) -> None:
+        """Waits for a missing CRD, as after the restore of an earlier version's datastore, while the others go on."""
+        backoff = Backoff(MIN_RETRY_SECONDS, MAX_RETRY_SECONDS, factor=1.3)
+        while True:
+            with tolerate(404):
+                await self._read_events(client, collection)
+                return
+            await self._clock.sleep(backoff.step())
+
+    async def _read_events(self, client: RestClient, collection: str) -> None:
         async for event in client.watch(collection):
             if event.type not in ("ERROR", "BOOKMARK"):
                 body = {"spec": {}, "status": {}} | msgspec.json.decode(event.object)

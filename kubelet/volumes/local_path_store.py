@@ -206,11 +206,11 @@ class LocalPathVolumeStore:
     def trash_path(self, volume: str, reason: str, now: float) -> Path:
         """Returns an unused path in the trash directory to which a local volume's data can be moved.
 
-        Its name contains the time and `reason`.
+        Its name contains the time and `reason`. It sorts after the volume's earlier entries with that reason, also if
+        the clock has stepped back, since only the last one returns by itself.
         """
-        while os.path.lexists(path := self.trash / f"{int(now)}.{reason}.{volume}"):
-            now += 1
-        return path
+        following = (entry.time + 1 for entry in self.trashed() if (entry.volume, entry.reason) == (volume, reason))
+        return self.trash / f"{max([int(now), *following])}.{reason}.{volume}"
 
     def delete(self, volume: str, now: float, reason: str = DELETED) -> None:
         """Deletes a local volume by moving its data to the trash directory, from which it can be recovered until it is

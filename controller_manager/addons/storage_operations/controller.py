@@ -122,6 +122,11 @@ class StorageOperationsController(Controller):
     def _list(self, collection: str) -> list[Any]:
         return oldest_first(self._operations[collection].values()) if self._operations else []
 
+    def _transfers(self, now: float) -> list[VolumeTransfer]:
+        """Returns them oldest first. One that is dated in the future is from before the clock stepped back."""
+        latest = timestamps.format(now + replication.RETRY_SECONDS)
+        return sorted(self._list(api.TRANSFERS), key=lambda t: (t.metadata.creationTimestamp or "") <= latest)
+
     @property
     def _may_start_operations(self) -> bool:
         settings = self._settings.get(f"kube-system/{SETTINGS}")
@@ -135,7 +140,7 @@ class StorageOperationsController(Controller):
         schedules = list(self._operations[api.SCHEDULES].values()) if self._operations else []
         expired: list[Operation] = [
             *backups.expired(schedules, past, now),
-            *_expired_transfers(self._list(api.TRANSFERS), now),
+            *_expired_transfers(self._transfers(now), now),
         ]
         actions: list[Action] = [Delete(old.path, old.metadata.uid) for old in expired]
         for storage_node in self._nodes.values():
@@ -155,7 +160,7 @@ class StorageOperationsController(Controller):
 
     def _reconcile_namespace(self, namespace: str, now: float) -> Plan:
         own = {volume.metadata.name: volume for volume in self._volumes.by_index("standard namespace", namespace)}
-        transfers = [t for t in self._list(api.TRANSFERS) if any(volume.name in own for volume in t.spec.volumes)]
+        transfers = [t for t in self._transfers(now) if any(volume.name in own for volume in t.spec.volumes)]
         slots = MAX_REPLICATIONS_PER_NAMESPACE - sum(not transfer.status.phase.is_final for transfer in transfers)
         actions: list[Action] = []
         planned = []

@@ -107,6 +107,13 @@ def test_only_a_node_that_has_had_a_volume_can_contradict_its_record(node: str, 
     assert harness.record().hold == hold
 
 
+def test_a_transfer_by_a_fast_clock_hides_no_later_failure() -> None:
+    harness = Harness(OPTED_IN)
+    harness.finish("x", 86_400, "Succeeded")
+    harness.finish("x", 0, "Failed", message="the disk is full")
+    assert (harness.record().replicationError, harness.created(after=1)) == ("the disk is full", [])
+
+
 def test_a_hold_names_the_node_that_has_caused_it() -> None:
     harness = Harness(generation=1)
     harness.node("b", DiskReport(proof=proven("b", 0).proof, supersededBy=2, successor="c"))

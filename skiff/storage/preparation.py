@@ -327,6 +327,10 @@ class Preparation:
             raise CommandError(f"node {destination.node} has no copy {request.copy!r} of PVC {volume.claim}; {choice}")
         gaps = self._inventories[volume.name].describe_gaps(request.copy)
         problem = gaps and f"comes from a replica that is {gaps}"
+        if not (problem or self._requests[volume.name].copy):  # nobody has compared it with the backups
+            problem = _describe_newer_backup(volume, request.copy)
+            if problem:
+                await self._warn(str(volume.claim), "BackupIsNewer", f"it {problem}")
         repair_id = self._repair_id_of(volume, destination.node, request.copy)
         return replace(self._result(volume, destination.node, request.copy), problem=problem, repairId=repair_id)
 
@@ -419,6 +423,18 @@ class Preparation:
             path=found.path,
             time="".join(timestamps.format(copy.time) for copy in Copy.parse_all([origin])),
         )
+
+
+def _describe_newer_backup(volume: Volume, replica: str) -> str:
+    """Returns what an automatic failover passes over, or "". It does not wait for a download or for the owner."""
+    backup = volume.record.backup
+    if backup is None or all(backup.goodTime <= copy.time for copy in Copy.parse_all([replica])):
+        return ""
+    command = shell_command("skiff restore --pvc", volume.claim, "--snapshot", "ID")
+    return (
+        f"comes from a replica that is older than its backup of {timestamps.format(backup.goodTime)}; "
+        f"`skiff backup list` shows that, and `{command}` takes it"
+    )
 
 
 def _has_earlier_replica(volume: Volume, node: str, report: DiskReport) -> bool:

@@ -1,6 +1,7 @@
 """Replicas and restores replace a volume only when that is safe, and say what they lack."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import click
 import pytest
@@ -8,7 +9,7 @@ from click.testing import CliRunner
 from msgspec.structs import replace
 
 from contracts.storage_operations import TRANSFERS, TransferType
-from contracts.volume_records import DiskReport, Hold
+from contracts.volume_records import DiskReport, Hold, LastBackup
 from skiff.commands import volume_transfers
 from skiff.errors import CommandError
 from skiff.storage import node_loss, volume_pods
@@ -66,6 +67,20 @@ async def test_an_automatic_failover_takes_no_old_replica(fake: FakeCluster, mon
     with pytest.raises(CommandError, match="is too old"):
         await fake.apply(replace(fake.spec("Failover"), maxAgeSeconds=900))
     await fake.apply(replace(fake.spec("Failover"), maxAgeSeconds=2000))
+    assert fake.run_pods() == ["b", "b"]
+
+
+async def test_an_automatic_failover_names_a_newer_backup(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skiff.backup.inventory.warn_about_claim", warn := AsyncMock())
+    await fake.apply(fake.spec("Replicate"))
+    replica = fake.volume().record.replica
+    assert replica is not None
+    for name, time in zip(NAMES, (replica.time + 60, replica.time - 60), strict=True):
+        fake.set_record(name, backup=LastBackup(time, "consistent", time, sequence=1))
+    fake.lose("a")
+    [problem] = await fake.apply(fake.spec("Failover"))
+    assert f"PVC {fake.volume().claim} comes from a replica that is older than its backup" in problem
+    assert [call.args[2] for call in warn.call_args_list].count("BackupIsNewer") == 1
     assert fake.run_pods() == ["b", "b"]
 
 

@@ -13,6 +13,8 @@ from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
 #: The limit for one node. A worker can report any number of directories that have no PersistentVolume.
 MAX_ORPHANS = 200
 MAX_TEXT = 330
+#: A host directory has no UID. One that has shrunk by this factor may have been lost and created again.
+SHRINK_FACTOR = 2
 
 
 def assemble(
@@ -116,6 +118,12 @@ def saved_data(volume: ManifestVolume) -> VolumeBackup:
         excluded=volume.excluded,
         is_empty=volume.empty,
     )
+
+
+def has_shrunk(old: ManifestVolume, new: ManifestVolume) -> bool:
+    """Returns whether two backups of a host directory suggest that it was lost between them."""
+    is_comparable = new.hostPath is not None and old.excluded == new.excluded
+    return is_comparable and old.allocatedBytes > SHRINK_FACTOR * new.allocatedBytes
 
 
 def node_part(manifest: Manifest, name: str) -> NodeBackup:

@@ -135,6 +135,7 @@ def expired_manifests(backups: Sequence[Manifest], policy: RetentionPolicy, now:
     qualities = {backup.id: _qualities(backup) for backup in backups}
     defects = {backup.id: backup.defects for backup in backups}
     required = _last_of_periods(backups, policy, now) | _last_of_predecessors(backups, qualities, now)
+    required |= _last_before_shrinking(backups, qualities, now)
     kept: dict[str, int] = {}
 
     def is_needed_for(volume: str, quality: _Quality) -> bool:
@@ -202,6 +203,24 @@ def _last_of_predecessors(
             entry = qualities[backup.id][volume.name], backup.sequence, backup.id
             best[volume.name] = max(best.get(volume.name, entry), entry)
     return {identifier for _, _, identifier in best.values()}
+
+
+def _last_before_shrinking(
+    backups: Sequence[Manifest], qualities: Mapping[str, Mapping[str, _Quality]], now: float
+) -> set[str]:
+    """Returns the best recent backup of each host directory that is much smaller now, as on a replaced node."""
+    histories: dict[str, list[tuple[Manifest, ManifestVolume]]] = {}
+    for backup in (backup for backup in backups if now - backup.time < PREDECESSOR_SECONDS):
+        for volume in (volume for volume in backup.volumes if volume.hostPath and volume.snapshot):
+            histories.setdefault(volume.name, []).append((backup, volume))
+    kept = set()
+    for name, history in histories.items():
+        largest = max((volume for _, volume in history), key=lambda volume: volume.allocatedBytes)
+        if manifests.has_shrunk(largest, history[-1][1]):
+            whole = (backup for backup, volume in history if not manifests.has_shrunk(largest, volume))
+            _, _, identifier = max((qualities[backup.id][name], backup.sequence, backup.id) for backup in whole)
+            kept.add(identifier)
+    return kept
 
 
 def expired_files(backups: backup_schedule.BackupSchedule, now: float) -> list[Path]:

@@ -5,15 +5,12 @@ from collections.abc import Callable, Sequence
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest, ManifestVolume
 from diagnostics.why.text import join
-from skiff.backup import copy_choice
+from skiff.backup import copy_choice, manifests
 from skiff.backup.copy_choice import DoubtfulChoiceError, Goal
 from skiff.backup.repository import Backups
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.config.settings import Layout
-
-#: A host directory has no UID. One that has shrunk by this factor may have been lost and created again.
-SHRINK_FACTOR = 2
 
 
 def find(
@@ -59,9 +56,5 @@ def _entry(backups: Sequence[Manifest], name: str, subject: str) -> ManifestVolu
 def _check_not_shrunk(newest: copy_choice.Candidate, candidates: Sequence[copy_choice.Candidate]) -> None:
     for older in sorted(candidates, key=lambda candidate: -candidate.sequence):
         for old, new in zip(older.entries, newest.entries, strict=True):
-            if (
-                new.hostPath
-                and old.excluded == new.excluded
-                and old.allocatedBytes > SHRINK_FACTOR * new.allocatedBytes
-            ):
+            if manifests.has_shrunk(old, new):
                 raise DoubtfulChoiceError("its newest backup is much smaller than an older one", [newest, older])

@@ -110,7 +110,7 @@ def check_and_repair(restic: Restic, state: CheckState, now: float, report: Call
     Raises ResticError or OSError if the repository cannot be checked or stays damaged.
     """
     share = f"{state.parts_read + 1}/{state.parts}"
-    report(f"checking the repository, and reading {'all' if state.parts == 1 else f'part {share}'} of its data")
+    report(f"checking {restic.access}, and reading {'all' if state.parts == 1 else f'part {share}'} of its data")
     # Without a lock, other nodes need not wait. But their writes can look like damage.
     damage = restic.check(share, lock=False)
     found = ""

@@ -59,8 +59,11 @@ def _cost(replica: Replica | None) -> tuple[str, str]:
     """Returns the bytes that a replica writes a day, and its last pause."""
     if replica is None:
         return "-", "-"
-    rate = replica.bytesPerDay
-    written = f"{rate / 1e9:.1f}GB" if rate >= 1e9 else f"{rate / 1e6:.0f}MB"
+    days = min(1.0, replica.measuredSeconds / 86_400)
+    size = replica.bytesPerDay * days  # an extrapolation would count an initial import hundreds of times
+    written = f"{size / 1e9:.1f}GB" if size >= 1e9 else f"{size / 1e6:.0f}MB"
+    if days < 1:
+        written += f"/{ages.human_duration(replica.measuredSeconds)}"
     pause = "-" if replica.pauseSeconds is None else f"{replica.pauseSeconds:.3f}s"
     return written if replica.measuredSeconds else "-", pause
 
@@ -70,7 +73,8 @@ def _cost(replica: Replica | None) -> tuple[str, str]:
 def status(state_dir: Path) -> None:
     """Show the volumes of all nodes, with the age of their replica, last good backup and last verification.
 
-    WRITES/DAY estimates what the replica's updates write on its node. PAUSE is how long the last one paused the pods.
+    WRITES/DAY estimates what the replica's updates write on its node; on its first day, it is the amount so far.
+    PAUSE is how long the last one paused the pods.
     """
 
     async def read(cluster: Cluster) -> None:

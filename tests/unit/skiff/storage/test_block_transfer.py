@@ -60,7 +60,7 @@ def test_the_record_grows_by_the_changes_until_it_is_written_anew(tmp_path: Path
 def test_the_status_has_the_writes_of_about_the_last_day() -> None:
     replica = Replica("b", 0).with_write_rate(None, None)
     assert _cost(replica) == ("-", "-")
-    for cycles, written, expected in ((1, 10**7, "2.9GB"), (300, 10**7, "2.9GB"), (3000, 10**6, "288MB")):
+    for cycles, written, expected in ((1, 10**7, "10MB/5m"), (300, 10**7, "2.9GB"), (3000, 10**6, "288MB")):
         for _ in range(cycles):
             replica = Replica("b", replica.time + 300, pauseSeconds=0.02).with_write_rate(replica, written)
         assert _cost(replica) == (expected, "0.020s")

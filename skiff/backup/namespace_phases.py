@@ -69,6 +69,8 @@ def _check_other_storage(context: RestoreContext) -> None:
     used, unsaved = host_paths.used_by(manifest, context.stored_objects, context.objects, volumes)
     missing = []
     for entry in (entry for entry in used if entry.snapshot and entry.label not in options.skip_volumes):
+        if emptied := restore_source.describe_emptied(context, entry):
+            raise CommandError(f"nothing was restored, since {emptied}")
         if entry.empty or context.has_host_files(context, entry):
             context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
         else:

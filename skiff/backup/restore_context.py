@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from apimachinery import Obj
 from contracts.backup_manifests import Manifest, ManifestVolume
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup import (
@@ -116,6 +117,8 @@ class RestoreContext:
     #: The volumes that this node restores by itself, and the others.
     volumes: Sequence[str] = ()
     cluster_volumes: Sequence[SavedVolume] = ()
+    #: With --volumes-only: the cluster's bound PersistentVolumes, from before the node was stopped.
+    bound_volumes: Sequence[Obj] = ()
     #: The PVCs whose present data will be replaced.
     overwritten: list[str] = field(default_factory=list)
     #: The volumes that return from the trash, where they have newer data than the backup.

@@ -35,6 +35,7 @@ from skiff.backup import (
     inventory,
     manifests,
     namespace_phases,
+    record_check,
     restore,
     restore_source,
     volume_data,
@@ -355,7 +356,7 @@ def _download_volume(context: RestoreContext, name: str, staging: Path) -> list[
         store = LocalPathVolumeStore(context.volumes_directory)
         if store.image_of(link := store.directory / name) and not _is_present(context, link):
             store.delete(name, SystemClock().now(), REPLACED)
-        moves, lacking = volume_data.download(restic, source, name, staging)
+        moves, lacking = volume_data.download(restic, source, name, staging, keeps_record=context.options.volumes_only)
     except (CommandError, OSError) as error:
         restic.snapshots()  # ends the restore, before any change, if the whole repository is unavailable
         context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
@@ -415,12 +416,26 @@ def _check_excluded_can_stay(context: RestoreContext) -> None:
             )
 
 
+def _host_directories(context: RestoreContext) -> list[ManifestVolume]:
+    entries = [entry for entry in context.manifest.volumes if entry.hostPath] if context.manifest else []
+    return [e for e in entries if e.node == context.source.node and e.label not in context.options.skip_volumes]
+
+
+def _problems_if_interrupted(context: RestoreContext) -> list[str]:
+    """The command that completes a restore of the datastore runs none of the later phases."""
+    if not (context.plan and (entries := _host_directories(context))):
+        return context.problems
+    command = restore_source.host_path_command(context, entries)
+    return [*context.problems, f"its host directories are not restored; if they lack their files, run `{command}`"]
+
+
 def _name_host_directories(context: RestoreContext) -> None:
     """They are only restored by a command that names their paths."""
-    entries = [entry for entry in context.manifest.volumes if entry.hostPath] if context.manifest else []
     missing = []
-    for entry in entries:
-        if entry.node != context.source.node or entry.label in context.options.skip_volumes or entry.empty:
+    for entry in _host_directories(context):
+        if emptied := restore_source.describe_emptied(context, entry):
+            context.problems.append(emptied)
+        if entry.empty:
             continue
         # On a new host, its files may be those of a fresh checkout.
         if not (context.plan and context.plan.is_new_incarnation) and context.has_host_files(context, entry):
@@ -449,9 +464,8 @@ def _apply(context: RestoreContext) -> None:
             context.problems.append(f"PVC {context.source.volumes[name]} has just left the trash; run this again")
     if moves:
         summary = plan.backup.summary if plan else None
-        _complete(
-            layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary, context.problems)
-        )
+        problems = _problems_if_interrupted(context)
+        _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary, problems))
     if context.overwritten:
         context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes local`")
 
@@ -493,6 +507,15 @@ def _report(context: RestoreContext) -> None:
             "for each node that has lost volumes, run `skiff restore --volumes-only --node NAME` here"
         )
     context.report("volumes that are newer than the backup keep their data; see `skiff volumes local` on each node")
+    context.report("it was not checked whether the applications run; after the start, see `skiffctl why -A`")
+    if context.options.overwrite and context.manifest:
+        for node in sorted({v.node for v in context.manifest.volumes if v.claimUid} - {context.source.node}):
+            command = shell_command(
+                "skiff restore --volumes-only --overwrite-volumes",
+                f"--node={node}",
+                f"--snapshot={context.manifest.id}",
+            )
+            context.report(f"warning: the volumes of node {node} are not overwritten; `{command}` does that later")
     if (manifest := context.manifest) and not credentials.load(context.layout):
         own = [backup for backup in context.backups.list() if backup.clusterId == manifest.clusterId]
         if any(backup.schedule or backup.is_legacy for backup in own):  # the restored schedule lacks only these
@@ -518,7 +541,18 @@ NODE_PHASES = (
     Phase("report", _report),
     _DIRECTORIES,
 )
-VOLUMES_ONLY_PHASES = (_FETCH, _CHOOSE_VOLUMES, _CHECK_EXCLUDED, _DOWNLOAD, _STOP, _APPLY, _IMAGES, _DIRECTORIES)
+VOLUMES_ONLY_PHASES = (
+    _FETCH,
+    _CHOOSE_VOLUMES,
+    _CHECK_EXCLUDED,
+    _DOWNLOAD,
+    Phase("read-records", record_check.read),
+    _STOP,
+    _APPLY,
+    Phase("check-records", record_check.compare),
+    _IMAGES,
+    _DIRECTORIES,
+)
 OTHER_NODE_PHASES = (Phase("cluster-volumes", _restore_other_node), _DIRECTORIES)
 _CHECK_CONFLICTS = Phase("check-conflicts", namespace_phases.check_conflicts)
 NAMESPACE_PHASES = (

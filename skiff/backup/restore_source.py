@@ -131,14 +131,36 @@ def use_flag(claim: str, copy: str) -> str:
     return shell_command("--use", f"{claim}={copy}")
 
 
-def host_path_command(context: RestoreContext, entries: Sequence[ManifestVolume]) -> str:
-    """Returns the command that restores the selected backup's host directories on the first entry's node."""
-    assert context.manifest is not None
-    flags = [f"--snapshot={context.manifest.short_id}"]
-    if context.manifest.repository not in credentials.repositories(context.layout):
-        flags += [f"--repository={context.manifest.repository}", "--password-file=FILE"]
+def host_path_command(
+    context: RestoreContext, entries: Sequence[ManifestVolume], backup: Manifest | None = None
+) -> str:
+    """Returns the command that restores host directories on the first entry's node, by default from this backup."""
+    backup = backup or context.manifest
+    assert backup is not None
+    flags = [f"--snapshot={backup.short_id}"]
+    if backup.repository not in credentials.repositories(context.layout):
+        flags += [f"--repository={backup.repository}", "--password-file=FILE"]
     paths = (f"--host-path={entry.label}" for entry in entries if entry.node == entries[0].node)
     return shell_command("skiff restore", *flags, *paths)
+
+
+def describe_emptied(context: RestoreContext, entry: ManifestVolume) -> str:
+    """Returns how to get the files of a host directory that only earlier backups have, or "".
+
+    A replaced node is backed up as soon as it joins, with the empty directories that the kubelet has created.
+    """
+    assert context.manifest is not None
+    if not entry.empty or context.options.snapshot or context.has_host_files(context, entry):
+        return ""
+    for backup in reversed(context.backups.list()):
+        saved = backup.volume(entry.name)
+        is_own = backup.clusterId == context.manifest.clusterId and not backup.namespace
+        if is_own and saved and saved.snapshot and not saved.empty:
+            return (
+                f"{entry.label} is empty, also in the newest backup; `{host_path_command(context, [saved], backup)}` "
+                f"restores its earlier files, and `--snapshot {context.manifest.short_id}` accepts it as it is"
+            )
+    return ""
 
 
 def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolume]) -> Choice:

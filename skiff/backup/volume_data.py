@@ -84,11 +84,14 @@ def new_repair_id(consistency: Consistency) -> str:
     return secrets.token_hex(4) if is_held_after_restore(consistency) else ""
 
 
-def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tuple[list[Move], str]:
+def download(
+    restic: Restic, backup: NodeBackup, name: str, staging: Path, keeps_record: bool = False
+) -> tuple[list[Move], str]:
     """Downloads a volume into `staging`. Raises CommandError or OSError, and then leaves nothing there.
 
     Returns the moves that put its current data in the trash and the download in their place, and what the download
     lacks. An incomplete one never replaces existing data.
+    `keeps_record` says that its PersistentVolume is not restored, so its generation must not go back.
     """
     volumes = LocalPathVolumeStore(staging.parent)
     target = volumes.directory / name
@@ -108,7 +111,7 @@ def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tu
         namespace, _, claim = backup.volumes[name].partition("/")
         volumes.record_claim(name, ClaimRecord(namespace, claim))
     # The state changes while there are no data, so that a running kubelet never finds held data without their mark.
-    moves[-1:-1] = _stage_generation(VolumeCopies(volumes, name), backup, staging, repair_id)
+    moves[-1:-1] = _stage_generation(VolumeCopies(volumes, name), backup, staging, repair_id, keeps_record)
     return moves, describe_unreadable(unreadable) if unreadable else ""
 
 
@@ -127,9 +130,13 @@ def keep_excluded(store: LocalPathVolumeStore, name: str, restored: Path, exclud
         exclusions.keep(present, restored, excluded, changes.SpaceBudget(store.directory).remaining)
 
 
-def _stage_generation(copies: VolumeCopies, backup: NodeBackup, staging: Path, repair_id: str) -> list[Move]:
+def _stage_generation(
+    copies: VolumeCopies, backup: NodeBackup, staging: Path, repair_id: str, keeps_record: bool
+) -> list[Move]:
     """Returns the moves that give a restored volume its generation. It stays known if another node has a later one."""
     state, generation = replace(copies.state(), repairId=repair_id), backup.volume(copies.volume).generation
+    if keeps_record:
+        generation = max(generation, state.generation)
     if state.generation != generation:
         state = replace(state, generation=generation, origin="", proof="")
     if not os.path.lexists(copies.live):  # nobody has chosen the backup over a replica, which may be newer

@@ -6,12 +6,14 @@ import shutil
 import struct
 from collections.abc import Sequence
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from apimachinery import Obj
 from component_base import privileges
 from component_base.durability import write_private
+from skiff.backup.archive import BackupSummary
 from skiff.node.host import mounts
 from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
@@ -122,5 +124,19 @@ def test_empty_directories_do_not_pass_for_its_files(node: FakeNode, app: Path) 
     assert "keeps its present files" in node.skiff(restore)
     (app / "db/file").unlink()
     assert "host directories are not restored" in node.skiff(restore, 3)
-    node.back_up()
-    node.skiff(restore)
+    node.back_up()  # as when a replaced node joins
+    assert f"--snapshot={node.backups[0].id}" in node.skiff(restore, 3)
+    node.skiff(f"{restore} --snapshot={node.backups[-1].id}")
+
+
+def test_an_interrupted_restore_still_names_it(node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    plan = Mock(config=node.config, messages=[], backup=Mock(summary=BackupSummary(cluster_id="ours")))
+    monkeypatch.setattr("skiff.backup.restore.prepare", lambda *_: plan)
+    monkeypatch.setattr("skiff.backup.restore.plan_file_moves", lambda *_: [])
+    monkeypatch.setattr("skiff.node.phases.teardown.stop_node", lambda *_: None)
+    shutil.rmtree(app)
+    restore = f"restore --snapshot={node.backups[0].id} --overwrite-volumes --yes"
+    with monkeypatch.context() as patch:
+        patch.setattr("skiff.backup.file_move_journal.move", Mock(side_effect=OSError("power loss")))
+        node.skiff(restore, 1)
+    assert f"--host-path=a:{app}" in node.skiff(restore, 3)

@@ -8,6 +8,7 @@ from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from msgspec.structs import replace
 
 from component_base import mount_table
 from contracts.backup_manifests import ManifestNode
@@ -389,3 +390,48 @@ def test_a_new_host_continues_the_sequence(node: FakeNode, monkeypatch: pytest.M
     monkeypatch.setattr("skiff.backup.restore.plan_file_moves", lambda *_: [])
     run(node, overwrite=False, volumes_only=False, snapshot=node.backups[0].id)
     assert repository_check.last_sequence(node.layout) == 2
+
+
+def test_a_volume_that_has_had_a_transfer_since_its_backup_stays_usable(node: FakeNode) -> None:
+    copies, record = VolumeCopies(node.store, "pvc-1"), VolumeRecord(2, LIVE)
+    copies.promote(record, "", 0)
+    assert run(node) == []
+    assert (node.read()[0], copies.mismatch(record)) == ("saved", "")
+
+
+@pytest.mark.parametrize(
+    ("record", "holder", "reason"),
+    [
+        (VolumeRecord(2), "a", "its record says 2"),
+        (VolumeRecord(1), "b", "it is on node b now"),
+        (VolumeRecord(), "a", "node b has a newer replica"),
+    ],
+)
+def test_a_restored_volume_that_no_pod_will_get_is_a_problem(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch, record: VolumeRecord, holder: str, reason: str
+) -> None:
+    monkeypatch.setattr("skiff.node.supervisor.launch.supervisor_pid", lambda _: 1)
+    node.volumes[0] = persistent_volume("pvc-1", "shop/data", holder)
+    node.volumes[0]["metadata"]["annotations"] |= replace(record, replica=Replica("b", time.time())).annotations()
+    shutil.rmtree(node.file("pvc-1").parent)
+    [problem] = run(node)
+    assert reason in problem
+
+
+def test_a_lost_volume_that_came_after_the_backup_is_a_problem(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skiff.node.supervisor.launch.supervisor_pid", lambda _: 1)
+    file = node.add_volume("pvc-4", "wiki/files", "a")
+    assert run(node) == []
+    shutil.rmtree(file.parent)
+    assert run(node, namespace="shop", volumes_only=True) == []
+    [problem] = run(node)
+    assert "PVC wiki/files has no data" in problem
+
+
+def test_the_last_deletion_returns_from_the_trash_after_a_clock_step(node: FakeNode) -> None:
+    node.store.delete("pvc-1", time.time() + 86_400)
+    run(node)
+    node.write("newest")
+    node.store.delete("pvc-1", time.time())
+    assert run(node, overwrite=False) == []
+    assert node.read()[0] == "newest"

@@ -408,6 +408,7 @@ def test_volumes_move_with_their_directory_and_can_be_read_without_skiff(site: S
 
 def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_device(site: Site) -> None:
     old, expected = site.host, site.acknowledged()
+    capacity = site.get("pvc/db")["status"]["capacity"]["storage"]
     skiff(old, "backup", "create", *REPOSITORY)
     mounts = map(str.split, old.sh("findmnt -rn -t xfs -o SOURCE,TARGET").splitlines())
     devices = {device for device, target in mounts if target.startswith((f"{STATE}/", DISK))}
@@ -426,5 +427,5 @@ def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_devi
     skiff(new, "restore", *REPOSITORY, "--yes")
     skiff(new, "up", "--no-kubeconfig", new.cgroup_flag)
     site.check_database()
-    assert site.sh("db", "df -m /data | awk 'END {print $2}'") == "540"
+    assert site.sh("db", "df -m /data | awk 'END {print $2}'") + "Mi" == capacity
     kubectl(new, "delete", "pod/db")

@@ -206,8 +206,12 @@ class LocalPathVolumeStore:
     def trash_path(self, volume: str, reason: str, now: float) -> Path:
         """Returns an unused path in the trash directory to which a local volume's data can be moved.
 
-        Its name contains the time and `reason`.
+        Its name contains the time and `reason`. A deletion sorts after the volume's earlier ones even if the clock was
+        set back, since a restore takes the last.
         """
+        if reason == DELETED:
+            earlier = [entry.time for entry in self.trashed() if (entry.volume, entry.reason) == (volume, DELETED)]
+            now = max([now, *earlier])
         while os.path.lexists(path := self.trash / f"{int(now)}.{reason}.{volume}"):
             now += 1
         return path

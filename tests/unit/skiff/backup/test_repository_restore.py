@@ -389,3 +389,11 @@ def test_a_new_host_continues_the_sequence(node: FakeNode, monkeypatch: pytest.M
     monkeypatch.setattr("skiff.backup.restore.plan_file_moves", lambda *_: [])
     run(node, overwrite=False, volumes_only=False, snapshot=node.backups[0].id)
     assert repository_check.last_sequence(node.layout) == 2
+
+
+def test_a_deletion_by_a_fast_clock_does_not_hide_a_later_one(node: FakeNode) -> None:
+    node.store.delete("pvc-1", time.time() + 86_400)
+    node.file("pvc-1").parent.mkdir()
+    node.write("newest")
+    node.store.delete("pvc-1", time.time())
+    assert (run(node, overwrite=False), node.read()) == ([], ["newest"] * 3)

@@ -8,14 +8,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from component_base.durability import write_private
 from contracts.local_path_volumes import node_affinity_for
 from contracts.volume_records import REPORTS_ANNOTATION, Hold, VolumeRecord, generation_proof
-from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import DELETED, REPLACED, ClaimRecord, LocalPathVolumeStore
 from skiff.backup import namespace_restore_plan
 from skiff.backup.restore_context import RestoreOptions, SavedVolume
 from skiff.storage import claim_restore
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.claim_restore import _ClaimRestore, _Target
+from tests.unit.skiff.storage.fake_cluster import FakeCluster
 
 
 @pytest.mark.parametrize("is_in_trash", [True, False])
@@ -67,3 +69,19 @@ def test_a_renamed_volume_is_skipped_by_either_name(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(claim_restore, "run", lambda _layout, _report, work: asyncio.run(work(AsyncMock())))
     claim_restore.restore_volumes(context)
     assert [problem.partition(":")[0] for problem in context.problems] == ["PVC copy/data is on hold"]
+
+
+@pytest.mark.parametrize("times", [(100, 200), (200, 100)], ids=["steady clock", "clock set back"])
+async def test_a_volume_that_was_deleted_twice_has_its_last_data(fake: FakeCluster, times: tuple[int, int]) -> None:
+    store = fake.hosts["a"].store
+    for text, time, reason in (("first", times[0], DELETED), ("last", times[1], DELETED), ("other", 300, REPLACED)):
+        write_private(store.directory / "pvc-1/file", text.encode())
+        store.delete("pvc-1", time, reason)
+    volume = namespace_restore_plan.SavedObject("persistentvolumes", fake.volume().body)
+    context = Mock(options=RestoreOptions(), cluster_volumes=[SavedVolume(volume, volume)], problems=[])
+    restore = _ClaimRestore(fake, context)
+    [target] = await restore.locate_all()
+    assert target.present is not None
+    assert (store.trash / target.present.name / "file").read_text() == "last"
+    await restore.restore_all([target])
+    assert (fake.contents("a")[0], context.problems) == ("last", [])

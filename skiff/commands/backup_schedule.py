@@ -237,16 +237,20 @@ def files(directory: str | None, state_dir: Path, every: str | None, keep: int |
 def _files_expired_by_change(layout: Layout, current: BackupSchedule, planned: BackupSchedule) -> list[str]:
     before, after = (replace(each, folder=each.folder or str(layout.auto_backups)) for each in (current, planned))
     now = SystemClock().now()
+
+    def expired_by_next_backup(schedule: BackupSchedule) -> list[str]:
+        """That backup takes one of the places."""
+        return [str(path) for path in retention.expired_files(replace(schedule, keep=schedule.keep - 1), now)]
+
     if before.folder != after.folder:
-        return [str(path) for path in retention.expired_files(after, now)]
+        has_too_many = bool(retention.expired_files(after, now))
+        return expired_by_next_backup(after) if has_too_many else []
     if after.keep >= before.keep:
         return []
     if problem := file_destination.problem(layout, before):
         return [f"all but the last {after.keep}; they cannot be listed, since {problem}"]
-    # The next backup takes one of the places.
-    anyway = retention.expired_files(replace(before, keep=before.keep - 1), now)
-    expired = retention.expired_files(replace(after, keep=after.keep - 1), now)
-    return [str(path) for path in expired if path not in anyway]
+    anyway = expired_by_next_backup(before)
+    return [path for path in expired_by_next_backup(after) if path not in anyway]
 
 
 def _check_change(name: str, change: ScheduleChange) -> None:

@@ -216,3 +216,21 @@ def test_a_lower_count_needs_confirmation_while_the_files_are_out_of_sight(host:
     host.backup("schedule", "files", host.nas, "--keep=28")
     host.unmount()
     assert "is not mounted" in host.backup("schedule", "files", "--keep=2", code=1)
+
+
+def test_another_directory_needs_confirmation_if_files_expire_there(host: Host) -> None:
+    host.nas.mkdir()
+    old = [host.nas / f"skiff-a-2020010{day}T000000Z.tar" for day in range(1, 6)]
+    for path in old:
+        archive.write_archive(path, {}, SUMMARY)
+    question = host.backup("schedule", "files", host.nas, "--keep=3", code=1)
+    assert settings.require(host.layout).backups is None
+    host.backup("schedule", "files", host.nas, "--keep=3", "--yes")
+    host.backup("write-scheduled-file")
+    assert [path for path in old if str(path) in question] == [path for path in old if not path.exists()] == old[:3]
+
+
+def test_a_directory_that_the_same_count_has_rotated_needs_no_confirmation(host: Host) -> None:
+    host.nas.mkdir()
+    archive.write_archive(host.nas / "skiff-a-20200101T000000Z.tar", {}, SUMMARY)
+    host.backup("schedule", "files", host.nas, "--keep=1")

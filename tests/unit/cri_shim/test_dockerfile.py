@@ -146,3 +146,28 @@ def test_the_source_of_a_mount_is_resolved_within_its_origin(tmp_path: Path, opt
 def test_a_resolved_source_cannot_become_several_options(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="line 3: buildah would misread"):
         rewritten_mount(tmp_path, "source=comma")
+
+
+@pytest.mark.parametrize("change", ["name", "content", "mode", "link", "time"])
+def test_the_cache_key_of_files_depends_on_all_but_their_time(tmp_path: Path, change: str) -> None:
+    def digest(name: str) -> str:
+        copy = ContextCopy(context, tmp_path / name, IgnoreRules(""), tmp_path)
+        return copy.digest(copy.add("."))
+
+    (context := tmp_path / "context").mkdir()
+    (file := context / "file").write_text("one")
+    (link := context / "link").symlink_to("one")
+    before = digest("before")
+    match change:
+        case "name":
+            file.rename(context / "file2")
+        case "content":
+            file.write_text("two")
+        case "mode":
+            file.chmod(0o755)
+        case "link":
+            link.unlink()
+            link.symlink_to("two")
+        case "time":
+            os.utime(file, (1, 1))
+    assert (digest("after") == before) == (change == "time")

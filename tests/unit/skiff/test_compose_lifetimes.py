@@ -12,7 +12,7 @@ from apimachinery import Obj
 from kubeclient.exec_credentials import ExecAuthClient
 from skiff.commands import compose
 from skiff.compose import anonymous_volumes, lifecycle, manifests, target
-from skiff.compose.documents import ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, pod_of
+from skiff.compose.documents import ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, Document, pod_of
 from skiff.compose.objects import ProjectObjects, name_of
 from skiff.compose.project import Project
 from skiff.errors import CommandError
@@ -27,7 +27,9 @@ class Store:
     def __init__(self) -> None:
         self.objects: dict[str, Obj] = {}
 
-    async def get(self, path: str, params: Obj) -> Obj:
+    async def get(self, path: str, params: Obj | None = None) -> Obj:
+        if params is None:  # the nodes
+            return {"items": []}
         label = tuple(params["labelSelector"].split("="))
         found = (obj for key, obj in self.objects.items() if key.startswith(f"{path}/"))
         return {"items": [obj for obj in found if label in obj["metadata"]["labels"].items()]}
@@ -48,7 +50,10 @@ class Store:
         return sorted(map(name_of, self.of_kind(kind)))
 
     def add(self, project: Project) -> None:
-        for document in manifests.convert(project):
+        self.apply(manifests.convert(project))
+
+    def apply(self, documents: Sequence[Document]) -> None:
+        for document in documents:
             document.manifest["metadata"]["creationTimestamp"] = f"{len(self.of_kind(CLAIM)):04}"
             self.objects[document.path] = document.manifest
 
@@ -56,6 +61,9 @@ class Store:
         """Returns the PVCs that the service `db` then mounts."""
         anonymous_volumes.assign(project, self.of_kind(CLAIM), pods, workloads=self.of_kind("Deployment"), **options)
         self.add(project)
+        return self.mounted_claims()
+
+    def mounted_claims(self) -> list[str]:
         volumes = pod_of(self.objects["/apis/apps/v1/namespaces/shop/deployments/db"]).get("volumes", ())
         return [each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each]
 
@@ -228,3 +236,34 @@ async def test_one_off_pods_have_the_ingress_policy_of_their_service_until_down(
     store.add(project)
     await store.down(project)
     assert store.names("NetworkPolicy") == []
+
+
+@pytest.mark.parametrize(("renew", "number"), [([], 1), (["db"], 3)])
+async def test_up_after_a_failed_renewal_replaces_the_volumes_only_on_request(
+    monkeypatch: pytest.MonkeyPatch, renew: list[str], number: int
+) -> None:
+    async def apply_only_claims(documents: Sequence[Document], **_: object) -> None:
+        store.apply([document for document in documents if document.kind == CLAIM])
+        raise CommandError("a dependency has failed")
+
+    async def apply(documents: Sequence[Document], **_: object) -> Obj:
+        store.apply(documents)
+        deployer.applied.add("db")
+        return {}
+
+    async def up(renew: list[str]) -> None:
+        await lifecycle.up(store.view(database()), target.Target(None), lifecycle.UpOptions(renew=renew))
+
+    store = Store()
+    store.up(database())
+    deployer = AsyncMock(applied=set(), apply=apply_only_claims)
+    monkeypatch.setattr(lifecycle, "Deployer", lambda _: deployer)
+    monkeypatch.setattr(lifecycle, "ports", AsyncMock())
+    monkeypatch.setattr(lifecycle, "_prepare_images", Mock())
+    monkeypatch.setattr(target, "check", Mock())
+    with pytest.raises(CommandError, match="a dependency has failed"):
+        await up(["db"])
+    deployer.apply = apply
+    await up(renew)
+    attached = {name_of(claim) for claim in store.of_kind(CLAIM) if not anonymous_volumes.is_detached(claim)}
+    assert set(store.mounted_claims()) == attached == {f"db-listed.{number}", f"db-data.{number}"}

@@ -9,11 +9,12 @@ from unittest.mock import Mock
 import pytest
 
 from contracts.backup_manifests import Manifest
-from skiff.backup import catalog, copy_choice, manifests, namespace_restore_plan
+from skiff.backup import catalog, copy_choice, manifests, namespace_restore_plan, restore_source
 from skiff.backup.capture.scan import scan
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.restore_context import RestoreOptions
 from skiff.errors import CommandError
 from tests.unit.skiff.backup.fakes import manifest, saved_volume
 
@@ -109,3 +110,30 @@ def test_a_relevant_backup_is_found_among_others() -> None:
     assert [copy.sequence for copy in copy_choice.in_backups(backups, {"pvc-1": ""})] == [2]
     with pytest.raises(CommandError, match="worse than an older one"):
         copy_choice.choose_backup(backups)
+
+
+@pytest.mark.parametrize("flawed", ["pvc-1", "pvc-2"])
+@pytest.mark.parametrize("flaw", [{"consistency": "inconsistent"}, {"consistency": "hooks"}, {"defect": "damaged"}])
+def test_the_backup_of_a_group_is_as_good_as_its_worst_volume(flawed: str, flaw: dict[str, str]) -> None:
+    claims = {"pvc-1": "", "pvc-2": ""}
+    newer = [saved_volume(name, **flaw) if name == flawed else saved_volume(name) for name in claims]
+    copies = copy_choice.in_backups([manifest(1, *map(saved_volume, claims)), manifest(2, *newer)], claims)
+    with pytest.raises(copy_choice.DoubtfulChoiceError, match="worse than an older one"):
+        copy_choice.choose(copies, tuple(claims), copy_choice.Goal.CONTINUE)
+
+
+def test_a_backup_that_lacks_one_volume_is_no_copy_of_its_group() -> None:
+    backups = [manifest(1, saved_volume()), manifest(2, saved_volume(), saved_volume("pvc-2", snapshot=""))]
+    assert copy_choice.in_backups(backups, {"pvc-1": "", "pvc-2": ""}) == []
+
+
+@pytest.mark.parametrize(("generation", "cluster"), [(0, "ours"), (2, "ours"), (1, "theirs")])
+def test_a_node_restores_by_itself_only_the_generation_that_its_datastore_names(generation: int, cluster: str) -> None:
+    selected = manifest(1, saved_volume(generation=1))
+    other = manifest(2, saved_volume(generation=generation), clusterId=cluster)
+    context = Mock(source=manifests.node_part(selected, "a"), options=RestoreOptions())
+    context.backups.list.return_value = [selected, other]
+    assert restore_source.choose_local(context, "pvc-1", []).chosen.name == selected.id
+    context.options = RestoreOptions(copies={"shop/pvc-1": other.id})
+    with pytest.raises(CommandError, match="not one of its copies"):
+        restore_source.choose_local(context, "pvc-1", [])

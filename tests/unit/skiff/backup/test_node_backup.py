@@ -155,3 +155,19 @@ def test_a_backup_stays_for_one_of_its_volumes(flawed: str, keep: int, expected:
 def test_damaged_copies_do_not_displace_the_last_consistent_one(damaged: list[str], expected: str) -> None:
     second = manifests.with_damage(manifest(2, saved_volume()), damaged)
     assert expired([manifest(1, saved_volume()), second, manifest(3, saved_volume(consistency="hooks"))], 1) == expected
+
+
+@pytest.mark.parametrize(
+    ("period", "days", "expected"),
+    [
+        ("keep_daily", "2026-12-30 2026-12-31 2027-01-01", [1]),
+        ("keep_weekly", "2026-12-27 2026-12-31 2027-01-03 2027-01-04", [1, 2]),  # week 53 ends in January
+        ("keep_weekly", "2025-12-21 2025-12-28 2025-12-31 2026-01-05", [1, 2]),  # week 1 begins in December
+        ("keep_monthly", "2026-01-31 2026-11-30 2026-12-31 2027-01-01", [1, 2]),
+    ],
+)
+def test_the_last_two_periods_stay_at_the_turn_of_the_year(period: str, days: str, expected: list[int]) -> None:
+    times = [datetime.fromisoformat(f"{day}T12:00Z").timestamp() for day in days.split()]
+    backups = [manifest(sequence, time=time) for sequence, time in enumerate(times, 1)]
+    removed = expired_manifests(backups, RetentionPolicy(keep=1, **{period: 2}), times[-1])
+    assert [backup.sequence for backup in removed] == expected

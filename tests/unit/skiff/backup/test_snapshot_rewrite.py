@@ -125,3 +125,12 @@ async def test_no_node_deletes_data_by_a_request_from_the_backup(snapshot: Snaps
     await rewrite()
     kept = snapshot.get(NODES + "b")["metadata"]["annotations"]
     assert kept.keys() & annotations.keys() == {"volume.skiff.dev/0", "note"}
+
+
+@pytest.mark.parametrize("kind", ["ClusterBackup", "VolumeTransfer", "VolumeRestore", "ClusterMaintenance"])
+async def test_only_finished_operations_stay(snapshot: Snapshot, kind: str) -> None:
+    prefix = f"/registry/storage.skiff.dev/{kind.lower()}s/"
+    for name, status in zip("abc", ({}, {"phase": "Failed"}, {"phase": "Running"}), strict=True):
+        snapshot.put(prefix + name, kind, metadata={"uid": name}, status=status)
+    await rewrite()
+    assert snapshot.names(prefix) == "b"

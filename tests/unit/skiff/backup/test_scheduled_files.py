@@ -234,3 +234,8 @@ def test_a_directory_that_the_same_count_has_rotated_needs_no_confirmation(host:
     host.nas.mkdir()
     archive.write_archive(host.nas / "skiff-a-20200101T000000Z.tar", {}, SUMMARY)
     host.backup("schedule", "files", host.nas, "--keep=1")
+
+
+def test_status_does_not_deny_the_backups_that_are_not_scheduled(host: Host) -> None:
+    [finding] = schedules.check_backup_schedules(settings.require(host.layout), host.layout, time.time())
+    assert finding.detail == f"no scheduled one in {host.layout.auto_backups} yet"

@@ -5,15 +5,12 @@ from collections.abc import Callable, Sequence
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest, ManifestVolume
 from diagnostics.why.text import join
-from skiff.backup import copy_choice
+from skiff.backup import copy_choice, manifests
 from skiff.backup.copy_choice import DoubtfulChoiceError, Goal
 from skiff.backup.repository import Backups
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.config.settings import Layout
-
-#: A host directory has no UID. One that has shrunk by this factor may have been lost and created again.
-SHRINK_FACTOR = 2
 
 
 def find(
@@ -46,22 +43,22 @@ def find(
 
 def _entry(backups: Sequence[Manifest], name: str, subject: str) -> ManifestVolume:
     for manifest in reversed(backups):
-        matching = [entry for entry in manifest.volumes if name in (entry.label, entry.name)]
+        matching = [entry for entry in manifest.volumes if name in (_label(manifest, entry), entry.name)]
         matching = [entry for entry in matching if entry.claimUid] or matching
         if len(matching) > 1:
             raise CommandError(f"{subject} several volumes of {name}; pass one of {join(e.name for e in matching)}")
         if matching and matching[0].snapshot:
             return matching[0]
-    present = [entry.label for manifest in backups[-1:] for entry in manifest.volumes if entry.snapshot]
+    present = [_label(manifest, entry) for manifest in backups[-1:] for entry in manifest.volumes if entry.snapshot]
     raise CommandError(f"{subject} no data of {name}; `skiff backup show` lists {join(present, 8) or 'none'}")
+
+
+def _label(manifest: Manifest, entry: ManifestVolume) -> str:
+    return entry.name if manifest.is_unconfirmed(entry) else entry.label
 
 
 def _check_not_shrunk(newest: copy_choice.Candidate, candidates: Sequence[copy_choice.Candidate]) -> None:
     for older in sorted(candidates, key=lambda candidate: -candidate.sequence):
         for old, new in zip(older.entries, newest.entries, strict=True):
-            if (
-                new.hostPath
-                and old.excluded == new.excluded
-                and old.allocatedBytes > SHRINK_FACTOR * new.allocatedBytes
-            ):
+            if manifests.has_shrunk(old, new):
                 raise DoubtfulChoiceError("its newest backup is much smaller than an older one", [newest, older])

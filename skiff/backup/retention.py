@@ -208,18 +208,24 @@ def _last_of_predecessors(
 def _last_before_shrinking(
     backups: Sequence[Manifest], qualities: Mapping[str, Mapping[str, _Quality]], now: float
 ) -> set[str]:
-    """Returns the best recent backup of each host directory that is much smaller now, as on a replaced node."""
+    """Returns the best and the last backup from before a host directory recently shrank, as on a replaced node.
+
+    Also returns the first one after that. It tells when the period began, however long the node had been down.
+    """
     histories: dict[str, list[tuple[Manifest, ManifestVolume]]] = {}
-    for backup in (backup for backup in backups if now - backup.time < PREDECESSOR_SECONDS):
+    for backup in backups:
         for volume in (volume for volume in backup.volumes if volume.hostPath and volume.snapshot):
             histories.setdefault(volume.name, []).append((backup, volume))
-    kept = set()
+    kept = set[str]()
     for name, history in histories.items():
-        largest = max((volume for _, volume in history), key=lambda volume: volume.allocatedBytes)
-        if manifests.has_shrunk(largest, history[-1][1]):
-            whole = (backup for backup, volume in history if not manifests.has_shrunk(largest, volume))
-            _, _, identifier = max((qualities[backup.id][name], backup.sequence, backup.id) for backup in whole)
-            kept.add(identifier)
+        recent = [volume for backup, volume in history if now - backup.time < PREDECESSOR_SECONDS]
+        older = [volume for backup, volume in history if now - backup.time >= PREDECESSOR_SECONDS]
+        largest = sorted(recent, key=lambda volume: volume.allocatedBytes)[-1:]
+        for reference in (*older[-1:], *largest):
+            if manifests.has_shrunk(reference, history[-1][1]):
+                whole = [i for i, (_, volume) in enumerate(history) if not manifests.has_shrunk(reference, volume)]
+                _, best = max((qualities[history[i][0].id][name], i) for i in whole)
+                kept |= {history[i][0].id for i in (best, whole[-1], whole[-1] + 1)}
     return kept
 
 

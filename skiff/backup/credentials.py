@@ -20,6 +20,8 @@ from skiff.node.config.settings import Layout
 HINT = "run `skiff backup schedule set --repository LOCATION --password-file FILE` on a control-plane node"
 #: In place of a schedule's name: what a restore or an earlier version has left for any schedule with that repository.
 INHERITED = ""
+#: Below `Layout.restore_staging`.
+_STAGED = "repository-access.json"
 
 
 class StoredSchedule(msgspec.Struct, frozen=True):
@@ -56,6 +58,19 @@ def save(layout: Layout, name: str, entry: StoredSchedule) -> None:
         if name not in entries or entries[name].spec.credentialsRevision <= entry.spec.credentialsRevision:
             _drop_inherited(entries, entry.spec.repository)
             entries[name] = entry
+
+
+def stage(layout: Layout, access: RepositoryAccess) -> None:
+    """Writes a restore's credentials for `inherit_staged`, since the command that completes it may have none."""
+    write_private(layout.restore_staging / _STAGED, msgspec.json.encode(access))
+
+
+def inherit_staged(layout: Layout) -> None:
+    """Stores what `stage` has written, if anything, unless this node has credentials."""
+    staged = layout.restore_staging / _STAGED
+    with suppress(CommandError):  # a damaged file must not keep the restore from completing
+        if staged.exists() and not load(layout):
+            save(layout, INHERITED, inherited(msgspec.json.decode(staged.read_bytes(), type=RepositoryAccess)))
 
 
 def remove(layout: Layout, name: str, repository: str) -> None:

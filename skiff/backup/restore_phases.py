@@ -455,6 +455,7 @@ def _apply(context: RestoreContext) -> None:
     moves = [*_finish_downloads(context), *context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
     if plan is not None:  # now, since the command that completes an interrupted restore has no plan
         restore_source.continue_sequence(context)
+        restore_source.stage_credentials(context)
         if plan.is_new_incarnation:
             context.report("this is a new incarnation of the cluster, with its own CAs; users' kubeconfigs stay valid")
         for message in plan.messages:
@@ -475,6 +476,7 @@ def _complete(layout: Layout, move_journal: FileMoveJournal) -> None:
         volumes = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
         if move_journal.restored is not None:
             storage_checks.record_restore(layout)
+            credentials.inherit_staged(layout)
             incarnation_id = read_text_or_empty(layout.pki / incarnation.ID_FILE)
             node_state.update(layout, cluster_id=move_journal.restored.cluster_id, incarnation=incarnation_id)
             for name in move_journal.restored.volumes:
@@ -516,12 +518,7 @@ def _report(context: RestoreContext) -> None:
                 f"--snapshot={context.manifest.id}",
             )
             context.report(f"warning: the volumes of node {node} are not overwritten; `{command}` does that later")
-    if (manifest := context.manifest) and not credentials.load(context.layout):
-        own = [backup for backup in context.backups.list() if backup.clusterId == manifest.clusterId]
-        if any(backup.schedule or backup.is_legacy for backup in own):  # the restored schedule lacks only these
-            access = context.backups.repositories[manifest.repository].access()
-            credentials.save(context.layout, credentials.INHERITED, credentials.inherited(access))
-            return
+    if context.manifest and not credentials.load(context.layout):
         context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
 
 

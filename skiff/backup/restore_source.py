@@ -120,6 +120,14 @@ def continue_sequence(context: RestoreContext) -> None:
         repository_check.save_sequence(context.layout, max(repository_check.last_sequence(context.layout), *last))
 
 
+def stage_credentials(context: RestoreContext) -> None:
+    """Stages the repository's credentials if the cluster had a schedule, which is restored without them."""
+    if manifest := context.manifest:
+        own = [backup for backup in context.backups.list() if backup.clusterId == manifest.clusterId]
+        if any(backup.schedule or backup.is_legacy for backup in own):
+            credentials.stage(context.layout, context.backups.repositories[manifest.repository].access())
+
+
 def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:
     """Returns False if a restore is from another cluster, whose nodes cannot get their volumes back."""
     found = [backups.find(snapshot)] if snapshot else backups.list()

@@ -16,6 +16,7 @@ from contracts.volume_records import LIVE, Replica, VolumeRecord
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import (
+    credentials,
     file_move_journal,
     inventory,
     namespace_restore,
@@ -24,6 +25,7 @@ from skiff.backup import (
     volume_data,
     worker_passwords,
 )
+from skiff.backup.archive import BackupSummary
 from skiff.backup.catalog import VolumeBackup
 from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
@@ -390,6 +392,25 @@ def test_a_new_host_continues_the_sequence(node: FakeNode, monkeypatch: pytest.M
     monkeypatch.setattr("skiff.backup.restore.plan_file_moves", lambda *_: [])
     run(node, overwrite=False, volumes_only=False, snapshot=node.backups[0].id)
     assert repository_check.last_sequence(node.layout) == 2
+
+
+@pytest.mark.parametrize("is_new_host", [True, False])
+def test_a_resumed_restore_leaves_the_schedule_a_password(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch, is_new_host: bool
+) -> None:
+    plan = Mock(config=node.config, messages=[], backup=Mock(summary=BackupSummary(cluster_id="ours")))
+    monkeypatch.setattr("skiff.backup.restore.prepare", lambda *_: plan)
+    monkeypatch.setattr("skiff.backup.restore.plan_file_moves", lambda *_: [])
+    expected = credentials.load(node.layout)
+    if is_new_host:
+        node.layout.backup_credentials.unlink()
+        expected = {credentials.INHERITED: credentials.inherited(node.restic.access)}
+    with monkeypatch.context() as patch, pytest.raises(CommandError, match="power loss"):
+        patch.setattr(file_move_journal, "move", Mock(side_effect=OSError("power loss")))
+        run(node, volumes_only=False)
+    assert restore_phases.run(node.layout, RestoreOptions(), Mock(), print, Mock()) == []
+    assert credentials.load(node.layout) == expected
+    assert not node.layout.restore_staging.exists()
 
 
 def test_a_volume_that_has_had_a_transfer_since_its_backup_stays_usable(node: FakeNode) -> None:

@@ -405,9 +405,10 @@ def test_a_resumed_restore_leaves_the_schedule_a_password(
     if is_new_host:
         node.layout.backup_credentials.unlink()
         expected = {credentials.INHERITED: credentials.inherited(node.restic.access)}
-    with monkeypatch.context() as patch, pytest.raises(CommandError, match="power loss"):
+    with monkeypatch.context() as patch:
         patch.setattr(file_move_journal, "move", Mock(side_effect=OSError("power loss")))
-        run(node, volumes_only=False)
+        with pytest.raises(CommandError, match="power loss"):
+            run(node, volumes_only=False)
     assert restore_phases.run(node.layout, RestoreOptions(), Mock(), print, Mock()) == []
     assert credentials.load(node.layout) == expected
     assert not node.layout.restore_staging.exists()

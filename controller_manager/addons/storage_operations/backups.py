@@ -80,7 +80,9 @@ def expired(
     schedules: Sequence[ClusterBackupSchedule], backups: Sequence[ClusterBackup], now: float
 ) -> list[ClusterBackup]:
     """Returns the finished objects that are no longer needed. `backups` are sorted oldest first."""
-    kept = list(backups[-HISTORY_LIMIT:])
+    # After the clock was set back, each run from the future would in its turn pass for the backup that is due.
+    latest = {schedule.metadata.name: now + schedule.spec.period(now) for schedule in schedules}
+    kept = [run for run in backups if run.created <= latest.get(run.spec.schedule, run.created)][-HISTORY_LIMIT:]
     for schedule in schedules:
         runs = runs_of(schedule, backups, now)
         for subset in (runs, [run for run in runs if run.is_scheduled]):

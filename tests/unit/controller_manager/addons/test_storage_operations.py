@@ -14,8 +14,9 @@ from contracts.volume_records import REPLICATE, DiskReport, Hold, Replica, Volum
 from contracts.volumes import CLAIMS, CLASSES, VOLUMES
 from controller_manager.addons.local_path.provisioner import LocalPathProvisioner
 from controller_manager.addons.node_requests import NODES
+from controller_manager.addons.storage_operations.backups import next_backup
 from controller_manager.addons.storage_operations.controller import CLUSTER, StorageOperationsController
-from kubeclient.reconcile_plan import Plan
+from kubeclient.reconcile_plan import Delete, Plan
 from tests.unit.controller_manager.caches import NOW, VIEWS, Caches, condition, creates, patches, pod
 from tests.unit.skiff.backup.fakes import persistent_volume
 
@@ -359,6 +360,17 @@ def test_verifications_follow_the_first_backup_and_repeat(phase: str, due: int) 
     harness.finish(CLUSTER, 0, "Succeeded", **SAVED)
     harness.finish(CLUSTER, 1, phase)
     assert [harness.created(CLUSTER, after) for after in (due - 1, due)] == [[], [DEFAULT | {"verify": True}]]
+
+
+def test_backups_continue_while_the_clock_passes_the_same_days_again() -> None:
+    harness = scheduled(intervalSeconds=1000)
+    for after in range(0, 8000, 1000):
+        harness.finish(CLUSTER, after, "Succeeded", **SAVED)
+    actions = [action for [[action]] in harness.plan(CLUSTER, 500).independent]
+    deleted = {action.path for action in actions if isinstance(action, Delete)}
+    runs = [run for run in harness.controller._list(api.BACKUPS) if run.path not in deleted]
+    [schedule] = harness.controller._operations[api.SCHEDULES].values()
+    assert next_backup(schedule, runs, {}, NOW + 2000) == (NOW + 2000, api.BackupSpec())
 
 
 def test_a_late_node_is_not_retried_and_delays_no_backup() -> None:

@@ -33,6 +33,8 @@ from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, ImageManifest, d
 from cri_shim.images.image_refs import parse_reference, resolve_archive_name
 from cri_shim.images.registry_types import Manifest
 
+#: Returns the latest load time that other nodes have for any of these image names.
+PeerTime = Callable[[Sequence[str]], Awaitable[float]]
 #: The exceptions that reading a corrupt archive can raise.
 CORRUPT_ARCHIVE_ERRORS = (
     LookupError,
@@ -156,8 +158,9 @@ class ArchiveImage:
 
 
 class ImageLoader:
-    def __init__(self, content: ContentStore, architecture: str) -> None:
+    def __init__(self, content: ContentStore, architecture: str, peer_time: PeerTime | None = None) -> None:
         self._content = content
+        self._peer_time = peer_time
         self._architecture = architecture
 
     async def load_built(self, image: BuiltImage) -> str:
@@ -294,6 +297,8 @@ class ImageLoader:
         # Nodes copy the build with the latest time, so that must grow even after the clock was set back.
         replaced = [record for record in await self._content.names() if record.name in names]
         previous = max((float(record.labels.get(LOADED_LABEL, 0)) for record in replaced), default=0.0)
+        if self._peer_time:
+            previous = max(previous, await self._peer_time([name for name in names if not name.startswith("sha256:")]))
         loaded_at = max(self._content.clock.now(), math.nextafter(previous, math.inf))
         labels = {**MANAGED_LABELS, LOADED_LABEL: str(loaded_at)}
         for name in names:

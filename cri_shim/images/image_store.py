@@ -15,7 +15,7 @@ from cri_shim.images.builtin_images import GO_ARCHITECTURES, pause_image, toolbo
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import LAYER_TYPE
 from cri_shim.images.image_catalog import ImageCatalog
-from cri_shim.images.image_load import ImageLoader
+from cri_shim.images.image_load import ImageLoader, PeerTime
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.settings import NAMESPACE
@@ -24,18 +24,20 @@ from cri_shim.settings import NAMESPACE
 class ImageStore:
     """The images of one containerd. Raises ArchiveError, ValueError, RegistryError and RpcError."""
 
-    def __init__(self, containerd: ContainerdClient, mirrors: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, containerd: ContainerdClient, mirrors: Mapping[str, str] | None = None, peer_time: PeerTime | None = None
+    ) -> None:
         self._containerd = containerd
         self.machine = platform.machine()
         self.architecture = GO_ARCHITECTURES.get(self.machine, self.machine)
         content = ContentStore(containerd, SystemClock(), system_rng(), repair=True)
         self._catalog = ImageCatalog(content, self.architecture)
-        loader = ImageLoader(content, self.architecture)
+        loader = ImageLoader(content, self.architecture, peer_time)
         self.load, self.load_built, self.all = loader.load_archive, loader.load_built, self._catalog.list
         self.find = self._catalog.find
         self.load_and_repair = loader.load_incrementally
         self._content = ContentStore(containerd, SystemClock(), system_rng())
-        self.load_new_layers = ImageLoader(self._content, self.architecture).load_incrementally
+        self.load_new_layers = ImageLoader(self._content, self.architecture, peer_time).load_incrementally
         puller = ImagePuller(content, self.architecture, RegistryHosts(mirrors or {}))
         self.pull = puller.pull
         self.pull_progress = puller.progress
@@ -78,10 +80,12 @@ class ImageStore:
 
 
 @asynccontextmanager
-async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None) -> AsyncIterator[ImageStore]:
+async def open_images(
+    containerd: str, mirrors: Mapping[str, str] | None = None, peer_time: PeerTime | None = None
+) -> AsyncIterator[ImageStore]:
     """Connects to containerd's image store. `mirrors` maps registry hosts to mirror URLs."""
     channel = Http2Channel(containerd, max_message_bytes=RUNTIME_MESSAGE_BYTES)
     try:
-        yield ImageStore(ContainerdClient(channel, NAMESPACE), mirrors)
+        yield ImageStore(ContainerdClient(channel, NAMESPACE), mirrors, peer_time)
     finally:
         await channel.close()

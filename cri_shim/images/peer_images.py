@@ -6,8 +6,8 @@ Otherwise one compromised node could run its code on all others.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -24,7 +24,7 @@ from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import ImageReference
 from cri_shim.images.registry_types import Manifest, RegistryError, UncheckedSource
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
-from kubeclient.request_errors import failures
+from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.rest import RestClient
 from kubeclient.views import NodeWithKubelet
 
@@ -101,6 +101,22 @@ async def copy_newer_image_from_peers(
     finally:
         for client in clients.values():
             await client.close()
+
+
+async def latest_load_time(flags: Mapping[str, Any], names: Sequence[str]) -> float:
+    """Returns the latest time that a responding source has for an image of one of these names, or 0."""
+    times = [0.0]
+
+    async def query(source: KubeConfig, name: str) -> None:
+        with SuppressRequestErrors():
+            async with asyncio.timeout(TIMEOUT_SECONDS), RestClient(source) as client:
+                times.append((await client.get(f"/images/{name}", max_bytes=MAX_DOCUMENT_BYTES))["loaded"])
+
+    with SuppressRequestErrors(), suppress(KubeConfigError):
+        config, servers = await _find_sources(flags)
+        sources = [replace(config, server=server) for server in servers.values() if server]
+        await asyncio.gather(*(query(source, name) for source in sources for name in names))
+    return max(times)
 
 
 async def _find_sources(flags: Mapping[str, Any]) -> tuple[KubeConfig, dict[str, str]]:

@@ -10,7 +10,7 @@ import tarfile
 import tempfile
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -28,6 +28,7 @@ from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_prune import image_references, unused_images
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import ImageStore, open_images
+from cri_shim.images.peer_images import latest_load_time
 from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 from kubeclient.rest import RestClient
 from kubelet.entry import docker_logins
@@ -37,7 +38,7 @@ from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail
 from skiff.commands.image_targets import Target
 from skiff.container_cluster.engine import TRANSFER_SECONDS, EngineError, find_engine
 from skiff.ctl.printing.columns import print_table
-from skiff.node.config import image_pull_environment, settings
+from skiff.node.config import component_processes, image_pull_environment, settings
 from skiff.node.config.settings import Layout
 
 PROGRESS_SECONDS = 2.0
@@ -91,9 +92,11 @@ def _with_store(target: Target, action: Callable[[ImageStore], Coroutine[Any, An
     saved = image_pull_environment.load(layout)
     overridden = image_pull_environment.select(os.environ)
     os.environ.update({name: value for name, value in saved.items() if value and name not in overridden})
+    mirrors = node.registry_mirrors if node else {}
+    peer_time = partial(latest_load_time, component_processes.peer_image_flags(node, layout)) if node else None
 
     async def run() -> T:
-        async with open_images(f"unix://{layout.containerd_socket}", node.registry_mirrors if node else {}) as images:
+        async with open_images(f"unix://{layout.containerd_socket}", mirrors, peer_time) as images:
             return await action(images)
 
     return asyncio.run(run())

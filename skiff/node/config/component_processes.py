@@ -284,6 +284,15 @@ def containerd(layout: Layout) -> ComponentProcess:
     return ComponentProcess("containerd", argv, Probe(socket=layout.containerd_socket))
 
 
+def peer_image_flags(settings: ClusterSettings, layout: Layout) -> dict[str, str]:
+    """Returns the flags with which this node asks others for their images."""
+    return {
+        "kubeconfig": str(layout.kubeconfigs / "kube-proxy.conf"),
+        "kubelet-certificate-authority": str(layout.pki / "kubelet-ca.crt"),
+        "hostname-override": settings.node_name,
+    }
+
+
 def cri_shim(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
     on_docker = settings.container_runtime == "docker"
     mirrors = ",".join(f"{registry}={url}" for registry, url in sorted(settings.registry_mirrors.items()))
@@ -297,9 +306,7 @@ def cri_shim(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         f"--cni-bin-dir={CNI_BIN},{cni_directory()}" if has_external_cni else f"--cni-bin-dir={cni_directory()}",
         *([f"--netns-dir={standard_paths.NETNS}"] if settings.uses_standard_paths(layout) else []),
         *([f"--registry-mirrors={mirrors}"] if mirrors else []),
-        f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
-        f"--kubelet-certificate-authority={layout.pki / 'kubelet-ca.crt'}",
-        f"--hostname-override={settings.node_name}",
+        *(f"--{name}={value}" for name, value in peer_image_flags(settings, layout).items()),
     ]
     return _component_process(
         "cri_shim", flags, Probe(socket=layout.cri_socket), needs=() if on_docker else ("containerd",)

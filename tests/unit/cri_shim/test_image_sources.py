@@ -1,17 +1,23 @@
 """A node that cannot be queried for an image is not taken for one that has nothing newer."""
 
 from dataclasses import dataclass
+from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from apimachinery import errors
 from component_base.rpc import Code, RpcError
 from cri_shim.image_service import SOURCE_GRACE_NS, ImageService
-from cri_shim.images.image_catalog import ImageInfo
+from cri_shim.images import peer_images
+from cri_shim.images.image_catalog import LOADED_LABEL, ImageInfo
+from cri_shim.images.image_load import ImageLoader
 from cri_shim.images.peer_images import _has_no_image
 from cri_shim.images.registry_types import UncheckedSource
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import RestClient
 from kubelet.cri.client import CriError
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -69,3 +75,17 @@ async def test_without_a_copy_the_error_names_the_node() -> None:
 @pytest.mark.parametrize(("code", "is_absent"), [(Code.NOT_FOUND, True), (Code.UNAVAILABLE, False)])
 def test_the_responses_of_earlier_kubelets(code: Code, is_absent: bool) -> None:
     assert _has_no_image(errors.from_body(500, str(CriError(code, "text")))) == is_absent
+
+
+async def test_a_first_build_is_newer_than_another_nodes_from_the_future(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = {"slow": "http://slow", "ahead": "http://ahead", "lost": ""}
+    monkeypatch.setattr(peer_images, "_find_sources", AsyncMock(return_value=(KubeConfig(""), servers)))
+    monkeypatch.setattr(RestClient, "get", AsyncMock(side_effect=[TimeoutError, {"loaded": 2000.0}]))
+    content = AsyncMock(names=AsyncMock(return_value=[]), clock=Mock(now=lambda: 1000.0))
+    loader = ImageLoader(content, "amd64", partial(peer_images.latest_load_time, {}))
+    await loader._set_names(b"{}", [NAME, "sha256:new"], "")
+    assert float(content.set_name.call_args.args[4][LOADED_LABEL]) > 2000
+
+
+async def test_a_build_needs_no_other_node() -> None:
+    assert await peer_images.latest_load_time({"kubeconfig": "/nonexistent"}, [NAME]) == 0

@@ -227,14 +227,18 @@ def _as_quotation(problem: Problem) -> Problem:
     )
 
 
+def _is_unchecked(problem: Problem) -> bool:
+    return problem.severity == "unknown" or (problem.severity == "note" and problem.reason == "NotChecked")
+
+
 def keep_unchecked(previous: Iterable[Problem], observed: Sequence[Problem]) -> list[Problem]:
     """Returns the earlier problems whose check has not completed, since nothing shows that they are over."""
-    unknown = {(item.node, item.namespace, item.check) for item in observed if item.severity == "unknown"}
+    unknown = {(item.node, item.namespace, item.check) for item in observed if _is_unchecked(item)}
     ids = {item.id for item in observed}
     return [
         item
         for item in previous
-        if item.id not in ids and item.severity != "unknown"
+        if item.id not in ids and not _is_unchecked(item)
         if (item.node, "", item.check) in unknown
         or (item.node, item.namespace, item.check) in unknown
         or ((item.node, "", REPORT_CHECK) in unknown and item.check != "nodes")

@@ -72,6 +72,12 @@ def test_a_problem_that_gets_worse_is_sent_again_but_not_when_it_flaps() -> None
     assert timeline.run(2, warning) + timeline.run(2, problem()) == []
 
 
+def test_a_note_that_a_check_was_skipped_resolves_nothing() -> None:
+    timeline, note = Timeline(), replace(problem("metrics", "note"), reason="NotChecked")
+    assert timeline.run(4, problem()) + timeline.run(10, note) == ["Problem"]
+    assert timeline.run(3) == ["Resolved"]
+
+
 def test_a_silence_ends() -> None:
     timeline = Timeline()
     timeline.silences = {"node/b/*": 1e9, "node/a/*": timeline.now + 3600}

@@ -75,7 +75,7 @@ function About({ object }) {
 function Conditions({ conditions }) {
   const now = useNow();
   return html`<${Panel} title="Conditions"><${Table} verticalSpacing=${5}><${Table.Tbody}>${conditions.map((condition) => {
-    const isGood = condition.status === (/Pressure|Unavailable|Failure|Failed|^Unused$|Resiz|Error|^DisruptionTarget$|^Suspended$/.test(condition.type) ? "False" : "True");
+    const isGood = condition.status === (/Pressure|Unavailable|Failure|Failed|Problem|Degraded|^Unused$|Resiz|Error|^DisruptionTarget$|^Suspended$/.test(condition.type) ? "False" : "True");
     return html`<${Table.Tr} key=${condition.type}>
       <${Table.Td} pl=${0} valign="top"><${Badge} tt="none" fw=${500} miw="max-content" variant="light" color=${isGood ? "teal" : "yellow"}>${condition.type}: ${condition.status}<//><//>
       <${Table.Td} style=${{ overflowWrap: "anywhere" }}>${condition.message || condition.reason}<//>

@@ -237,15 +237,16 @@ def files(directory: str | None, state_dir: Path, every: str | None, keep: int |
 def _files_expired_by_change(layout: Layout, current: BackupSchedule, planned: BackupSchedule) -> list[str]:
     before, after = (replace(each, folder=each.folder or str(layout.auto_backups)) for each in (current, planned))
     now = SystemClock().now()
+    remaining = replace(after, keep=after.keep - 1)  # the next backup takes one of the places
     if before.folder != after.folder:
-        return [str(path) for path in retention.expired_files(after, now)]
+        has_too_many = bool(retention.expired_files(after, now))
+        return [str(path) for path in retention.expired_files(remaining, now)] if has_too_many else []
     if after.keep >= before.keep:
         return []
     if problem := file_destination.problem(layout, before):
         return [f"all but the last {after.keep}; they cannot be listed, since {problem}"]
-    # The next backup takes one of the places.
     anyway = retention.expired_files(replace(before, keep=before.keep - 1), now)
-    expired = retention.expired_files(replace(after, keep=after.keep - 1), now)
+    expired = retention.expired_files(remaining, now)
     return [str(path) for path in expired if path not in anyway]
 
 

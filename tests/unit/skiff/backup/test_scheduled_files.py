@@ -174,6 +174,14 @@ def test_a_change_keeps_what_it_omits_and_asks_before_files_expire(host: Host) -
     assert [path for path in old if not path.exists()] == old[:2]
 
 
+def test_the_question_about_another_directory_names_all_that_expire(host: Host) -> None:
+    old = [host.nas / f"skiff-a-2020010{day}T000000Z.tar" for day in (1, 2, 3)]
+    for path in old:
+        archive.write_archive(path, {}, SUMMARY)
+    question = host.backup("schedule", "files", host.nas, "--keep=2", code=1)
+    assert [path for path in old if str(path) in question] == old[:2]
+
+
 def test_a_new_interval_does_not_accept_an_unmounted_nas(host: Host) -> None:
     host.backup("schedule", "files", host.nas)
     host.unmount()

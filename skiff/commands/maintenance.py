@@ -52,7 +52,13 @@ def run_maintenance(state_dir: Path, request: MaintenanceSpec, files: Sequence[P
         is_covered = set(requested) <= set(running.nodes) and all(p.version == running.version for p in packages)
         if dry_run or running.type != request.type or not is_covered:
             fail(f"{title}; {SHOW_COMMAND} shows it, and {DELETE_COMMAND} cancels it")
+        finished = operation.status.finishedNodes
+        begun = [name for name in running.nodes[: finished + 1] if name in requested]
+        if begun and set(requested) != set(running.nodes):
+            fail(f"{title}, and has reached {', '.join(begun)} before this command; run this again when it has ended")
         report(f"{title}, with the options that it was started with")
+        if finished:
+            report(f"finished before this command, and not repeated: {', '.join(running.nodes[:finished])}")
     report(CONTINUES)
     try:
         cluster.run(layout, report, partial(submission.follow, operation))

@@ -8,6 +8,7 @@ import click
 
 from component_base import subprocesses
 from component_base.clock import Clock, SystemClock
+from component_base.durability import write_private
 from contracts.maintenance import DEFAULT_TIMEOUT_SECONDS, MaintenanceSpec
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.maintenance import DRY_RUN, TIMEOUT, run_maintenance
@@ -69,6 +70,7 @@ def _upgrade_this_node(state_dir: Path, is_rollback: bool) -> None:
             storage_checks.accept_current_storage(layout)
             asyncio.run(upgrade_node(node, layout, clock, progress, is_rollback))
     except UpgradeRolledBackError as error:
+        layout.upgrade_marker.unlink(missing_ok=True)
         # The earlier version restores its objects and files, which this version may have changed.
         up_args = ["-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}"]
         if node.config_file:  # it may have been edited for the new version
@@ -101,6 +103,7 @@ async def upgrade_node(
             ready.set()
             await post_start.write_bootstrap_objects(node, layout, ready, progress.report)
 
+    write_private(layout.upgrade_marker, b"")
     await rollout.run(on_upgraded)
     if systemd.is_installed(layout):
         systemd.install(layout, enable=False)  # its owner may have disabled it
@@ -110,3 +113,4 @@ async def upgrade_node(
         await post_start.record_version(node, layout)
         await post_start.publish_backup_schedule(node, layout, progress.report)
     await cluster_identity.record(node, layout)
+    layout.upgrade_marker.unlink()

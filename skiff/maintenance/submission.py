@@ -119,17 +119,23 @@ async def _prepare(operation: coordinator.Maintenance, plan: Plan, files: Mappin
                     while chunk := file.read(UPLOAD_BYTES):
                         await agent.call(NodeMaintenance.upload, chunk)
             await agent.call(NodeMaintenance.commit)
-    operation.report(f"wrote the backup file {await asyncio.to_thread(_save_datastore, cluster)}")
+    operation.report(f"wrote the backup file {await asyncio.to_thread(_save_datastore, cluster, plan.spec.version)}")
 
 
-def _save_datastore(cluster: Cluster) -> Path:
-    """Writes a backup file, and then removes the oldest of the earlier ones. Raises OSError too."""
+def _save_datastore(cluster: Cluster, version: str) -> Path:
+    """Writes a backup file, and then removes the oldest of the earlier ones. Raises OSError too.
+
+    The first file before each new `version` is rotated separately: those of retries have what that version has written.
+    """
     directory = cluster.layout.maintenance_backups
     make_directories(directory.parent, 0o700)
     make_directories(directory, 0o700)
-    file = directory / f"skiff-{datetime.fromtimestamp(cluster.clock.now(), UTC):%Y%m%dT%H%M%SZ}.tar"
+    suffix, pattern = "", "skiff-*Z.tar"
+    if version and not any(directory.glob(f"skiff-*Z-before-{version}.tar")):
+        suffix, pattern = f"-before-{version}", "skiff-*Z-before-*.tar"
+    file = directory / f"skiff-{datetime.fromtimestamp(cluster.clock.now(), UTC):%Y%m%dT%H%M%SZ}{suffix}.tar"
     datastore.save(settings.require(cluster.layout), cluster.layout, file, cluster.report)
-    for old in sorted(set(directory.glob("skiff-*Z.tar")) - {file}, reverse=True)[KEPT_BACKUPS - 1 :]:
+    for old in sorted(set(directory.glob(pattern)) - {file}, reverse=True)[KEPT_BACKUPS - 1 :]:
         old.unlink()
     return file
 

@@ -93,6 +93,8 @@ class Layout:
         #: line.
         self.held_back = run / "held-back.json"
         self.next_supervisor = run / "next-supervisor.json"
+        #: Exists until the last step of an upgrade, which comes after all components run the new version.
+        self.upgrade_marker = run / "upgrade.part"
         self.supervisor_pid, self.supervisor_socket = run / "supervisor.pid", run / "supervisor.sock"
         #: Exists while a restore is in progress.
         self.restore_staging = state / "restore.part"

@@ -87,11 +87,12 @@ class NodeMaintenance:
             package_format = "deb" if package_files.DEB_TREE.exists() else "tgz"
             if maintenance_type == "Upgrade":
                 directories += [installed_versions.DIRECTORY, package_files.DEB_TREE]
+        running = self._running_package() if package_format else node_versions.running_version(layout)
         return HostFacts(
             architecture=package_files.host_architecture(),
             format=package_format,
             installed_version=installed_versions.current() if package_format else source_hash(),
-            running_version=self._running_package() if package_format else node_versions.running_version(layout),
+            running_version="" if layout.upgrade_marker.exists() else running,
             free_bytes=min(shutil.disk_usage(directory).free for directory in directories if directory.exists()),
             obstacle=self._obstacle(maintenance_type),
         )

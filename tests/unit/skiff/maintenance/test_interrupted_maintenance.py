@@ -77,13 +77,13 @@ async def test_a_node_that_cannot_be_prepared_leaves_nothing_behind(fake: FakeCl
 
 
 async def test_one_operation_runs_at_a_time_and_three_backups_are_kept(fake: FakeCluster) -> None:
-    for _ in range(4):
+    for _ in range(5):
         await fake.submit("Upgrade")
         with pytest.raises(CommandError, match="another reboot or upgrade is running"):
             await fake.submit("Reboot")
         await fake.coordinate()
         assert fake.status["phase"] == "Succeeded"
-    assert len(list(fake.layout.maintenance_backups.iterdir())) == 3
+    assert len(list(fake.layout.maintenance_backups.glob("*Z.tar"))) == 3
 
 
 async def test_a_failure_is_an_alert_without_the_nodes_own_words(fake: FakeCluster) -> None:

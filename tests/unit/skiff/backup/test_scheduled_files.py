@@ -175,6 +175,7 @@ def test_a_change_keeps_what_it_omits_and_asks_before_files_expire(host: Host) -
 
 
 def test_the_question_about_another_directory_names_all_that_expire(host: Host) -> None:
+    host.nas.mkdir()
     old = [host.nas / f"skiff-a-2020010{day}T000000Z.tar" for day in (1, 2, 3)]
     for path in old:
         archive.write_archive(path, {}, SUMMARY)

@@ -22,6 +22,8 @@ def convert(project: Project) -> list[Document]:
         if not project.services[name].get("build", {}).get("context", "/").startswith("/"):
             project.errors.append(f"services.{name}.build.context: only a local directory is supported; clone it first")
         spec = containers.pod_spec(project, name)
+        if project.cluster.hostname_label and _needs_this_host(project, name):
+            spec.setdefault("nodeSelector", {})["kubernetes.io/hostname"] = project.cluster.hostname_label
         spec["containers"][0] |= compact(ports=networking.container_ports(project, name))
         storage = PodStorage(project, name, spec)
         storage.convert()
@@ -33,6 +35,16 @@ def convert(project: Project) -> list[Document]:
             project.errors.append(f"two names would both become the {document.kind} {document.name}; rename one")
     project.require_supported()
     return list(unique.values())
+
+
+def _needs_this_host(project: Project, name: str) -> bool:
+    """On a node that joins later, such a service would have empty bind mounts, or other addresses."""
+    service = project.services[name]
+    return (
+        name in dict(project.bind_mounts())
+        or service.get("network_mode") == "host"
+        or any(map(networking.is_bound_to_address, service.get("ports", ())))
+    )
 
 
 def _annotations(project: Project, name: str) -> Obj:

@@ -56,6 +56,8 @@ class ClusterFacts:
     reads_images: bool = False
     #: The address of `host-gateway`, if this host is the only node and has root.
     host_address: str = ""
+    #: That node's label kubernetes.io/hostname.
+    hostname_label: str = ""
     #: Whether published ports also get a hostPort on 127.0.0.1.
     publishes_on_localhost: bool = False
     #: Whether all kubelets know the restart rule RestartAllContainers.

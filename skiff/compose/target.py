@@ -98,6 +98,7 @@ def facts(target: Target, nodes: list[Obj]) -> ClusterFacts:
     return ClusterFacts(
         reads_images=True,
         host_address=node_addresses(nodes)[0] if is_root_host else "",
+        hostname_label=nodes[0]["metadata"].get("labels", {}).get("kubernetes.io/hostname", "") if is_root_host else "",
         publishes_on_localhost=is_root_host,
         restarts_all_containers=all(RESTART_ALL in node["status"].get("declaredFeatures", ()) for node in nodes),
     )

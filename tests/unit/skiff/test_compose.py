@@ -82,6 +82,25 @@ def test_local_features_need_a_local_node(
     assert len(project.errors) == errors
 
 
+def test_services_that_use_this_host_stay_on_it_when_nodes_join(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(target, "is_this_host", lambda _: True)
+    labels = {"kubernetes.io/hostname": "first"}
+    node = {"metadata": {"labels": labels}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.1"}]}}
+    project = project_of(
+        bind={"volumes": [{"type": "bind", "source": "/srv/db", "target": "/data"}]},
+        address={"ports": [LOOPBACK]},
+        network={"network_mode": "host"},
+        movable={"ports": [{"target": 80, "published": "8001"}]},
+    )
+    project.cluster = target.facts(target.Target(None), [node])
+    selectors = {
+        obj["metadata"]["name"]: obj["spec"]["template"]["spec"].get("nodeSelector")
+        for obj in yaml.safe_load_all(to_yaml(manifests.convert(project)))
+        if obj["kind"] == "Deployment"
+    }
+    assert selectors == {"bind": labels, "address": labels, "network": labels, "movable": None}
+
+
 def test_a_rootless_node_does_not_bind_its_own_files_for_the_hosts(tmp_path: Path) -> None:
     project = project_of(web={"volumes": [{"type": "bind", "source": "/var/log"}]})
     target.check(project, target.Target(NodeDirectory(tmp_path)), [{}])

@@ -36,6 +36,8 @@ log = logging.getLogger(__name__)
 DAY_SECONDS = 86_400.0
 #: The longest sleep before the wall clock is read again: it may have been set, and the host may have slept.
 POLL_SECONDS = 3_600.0
+#: The same for backup files, which `skiff status` reports as soon as they are overdue.
+WALL_CLOCK_POLL_SECONDS = 30.0
 RETRY_SECONDS = 30.0
 #: For the manifests directory: how often to look for changed files, and for changed objects.
 MANIFESTS_POLL_SECONDS = 3.0
@@ -179,21 +181,25 @@ async def back_up(files: backup_schedule.BackupSchedule, layout: Layout, clock: 
 
     A failed backup is retried after a tenth of the interval.
     """
-    if delay:
-        await clock.sleep(delay)
-    last_attempt = float("-inf")
+    await _sleep_by_either_clock(clock, delay)
     due = 0.0
     while True:
         now = clock.now()
         if not 0 < due - now <= files.every_seconds:  # listing the files in between would wake their disk
             due = backup_schedule.next_time(files, now)
-        elapsed = clock.monotonic() - last_attempt
-        remaining = max(due - now, files.every_seconds / 10 - elapsed)
-        if remaining <= 0:
-            last_attempt = clock.monotonic()
+        if due <= now:
             await _run_skiff(layout, "backup", "write-scheduled-file")
+            due = backup_schedule.next_time(files, clock.now())
+            await _sleep_by_either_clock(clock, files.every_seconds / 10 - max(0.0, clock.now() - now))
         else:
-            await clock.sleep(min(POLL_SECONDS, remaining))
+            await _sleep_by_either_clock(clock, min(POLL_SECONDS, due - now))
+
+
+async def _sleep_by_either_clock(clock: Clock, seconds: float) -> None:
+    """Sleeps until that much running time or wall time has passed. Timers miss a suspension and a step of the clock."""
+    wall_deadline, deadline = clock.now() + seconds, clock.monotonic() + seconds
+    while (remaining := min(wall_deadline - clock.now(), deadline - clock.monotonic())) > 0:
+        await clock.sleep(min(remaining, WALL_CLOCK_POLL_SECONDS))
 
 
 async def _run_skiff(layout: Layout, *args: str) -> bool:

@@ -105,3 +105,24 @@ async def test_backups_continue_after_clock_correction(
     working.cancel()
     assert tried == [backup_schedule.backup_path(wanted, time) for time in (ahead, NOW + HOUR, NOW + 7 * HOUR)]
     assert all(path.exists() for path in tried), "those of the wrong time do not push out the new ones"
+
+
+@pytest.mark.parametrize("delay", [0, 600])
+async def test_a_backup_that_a_suspension_or_clock_step_has_skipped_runs_at_once(
+    wanted: BackupSchedule, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, delay: float
+) -> None:
+    """Until then, `skiff status` fails because it is overdue."""
+    clock = ManualClock(NOW)
+
+    async def run(_: Layout, *words: str) -> bool:
+        return save(wanted, clock.now()).exists()
+
+    monkeypatch.setattr(periodic_tasks, "_run_skiff", run)
+    working = asyncio.ensure_future(periodic_tasks.back_up(wanted, Layout.of(tmp_path), clock, delay))
+    await asyncio.sleep(0)
+    for days in (1, 2):
+        clock.set(NOW + days * 24 * HOUR)
+        clock.advance(30)
+        await asyncio.sleep(0)
+        assert backup_schedule.backup_path(wanted, clock.now()).exists()
+    working.cancel()

@@ -63,6 +63,7 @@ ASKED_FOR = {
     "SKIFF_TEST_WHEEL": "test_wheel.py",
     "SKIFF_TEST_WHY": "test_why.py",
     "SKIFF_TEST_WHY_TRIAL": "test_why_trial.py",
+    "SKIFF_TEST_YEAR": "year",
 }
 collect_ignore = [file for variable, file in ASKED_FOR.items() if not os.environ.get(variable)]
 

@@ -100,12 +100,17 @@ def sqlite_damage(volume: Path) -> str:
     return "" if (verdict, totals) == ("ok", (100 * ROWS, 1)) else f"{verdict} {totals}"
 
 
-def postgres_damage(volume: Path) -> str:
+def run_on_postgres_volume(volume: Path, commands: str) -> subprocess.CompletedProcess[str]:
+    """Runs shell commands as the owner of a restored database. Their processes end with them."""
     # Nothing may hide TOOLS, which can be below /tmp: PostgreSQL reads its time zones there.
     mount = f"mount --bind {TOOLS} /opt; mount --bind {volume} /mnt; mount -t tmpfs shm /dev/shm"
     script = f'{mount}; ip link set lo up; exec setpriv --reuid=65534 --regid=65534 --clear-groups sh -ec "$0"'
-    command = "unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "sh", "-ec", script, POSTGRES_CHECK
-    result = subprocess.run(command, env=ENVIRONMENT | {"PGDATA": "/mnt/pg"}, cwd="/", capture_output=True, text=True)
+    command = "unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "sh", "-ec", script, commands
+    return subprocess.run(command, env=ENVIRONMENT | {"PGDATA": "/mnt/pg"}, cwd="/", capture_output=True, text=True)
+
+
+def postgres_damage(volume: Path) -> str:
+    result = run_on_postgres_volume(volume, POSTGRES_CHECK)
     return "" if result.stdout == "500000|t\n" else f"exit code {result.returncode}: {result.stdout} {result.stderr}"
 
 

@@ -70,6 +70,8 @@ class GuestSpec:
     package: Path | None = None
     #: Directories of this machine that the guest has at the same paths.
     shared: Sequence[Path] = ()
+    #: Keeps the disk after `close`. A later guest with this directory boots from it, and ignores `package`.
+    disk_directory: Path | None = None
 
 
 class Guest(Host):
@@ -87,13 +89,14 @@ class Guest(Host):
         self._shared = [host.directory.parent, *spec.shared]
         self._hypervisor = hypervisor()
         self._sshfs_directory = build("sshfs")
-        self._work = Path(tempfile.mkdtemp(prefix="skiff-guest-", dir="/var/tmp"))
+        self._work = spec.disk_directory or Path(tempfile.mkdtemp(prefix="skiff-guest-", dir="/var/tmp"))
+        self._work.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._ssh = ["nsenter", self._network, "ssh", "-F", str(self._work / "ssh_config")]
         self._kernel: subprocess.Popen[bytes] | None = None
         self._console_writer: subprocess.Popen[bytes]
         self._sshfs: subprocess.Popen[str]
         self._console = self._work / "console.log"
-        self._console.touch()
+        self._console.write_text("")
 
     def create(self, gateway: str = "") -> Self:
         """Writes the disk and creates the network devices. The guest is off until `boot`."""
@@ -106,11 +109,18 @@ class Guest(Host):
             "address add 169.254.77.1/30 dev ssh",
             "link set ssh up gso_max_segs 1",
         )
+        if (self._work / "installed").exists():
+            self.log_out()  # an earlier process may have been killed
+            self._unmount_files()
+            return self
+        for leftover in (self._work / "key", self.directory):
+            leftover.unlink(missing_ok=True)
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self._work / "key"], check=True)
         (self._work / "ssh_config").write_text(_SSH_CONFIG.format(work=self._work, user=USER))
-        self.path("/").mkdir()
+        self.path("/").mkdir(exist_ok=True)
         self.directory.symlink_to(self.path(STATE))
         self._write_disk(gateway)
+        (self._work / "installed").touch()
         return self
 
     def _write_disk(self, gateway: str) -> None:
@@ -135,13 +145,14 @@ class Guest(Host):
         subprocess.run(["unshare", "--mount", "sh", "-ec", _INSTALL, "install", *arguments], cwd=self._work, check=True)
 
     def close(self) -> None:
-        """Removes the guest and its disk. Raises GuestKernelError if its kernel has ever crashed."""
+        """Removes the guest and a temporary disk. Raises GuestKernelError if its kernel has ever crashed."""
         self.lose_power()
         self.outside.close()
         try:
             self.check_kernel()
         finally:
-            shutil.rmtree(self._work)
+            if not self._spec.disk_directory:
+                shutil.rmtree(self._work)
 
     def boot(self) -> None:
         """Switches the guest on, also after `lose_power` or `systemctl poweroff`, and waits for a login."""
@@ -183,6 +194,9 @@ class Guest(Host):
         self.log_out()
         self._sshfs.kill()
         self._sshfs.wait()
+        self._unmount_files()
+
+    def _unmount_files(self) -> None:
         subprocess.run(["umount", "--lazy", "--no-canonicalize", self.path("/")], check=False, capture_output=True)
 
     def boot_id(self) -> str:

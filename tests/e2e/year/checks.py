@@ -1,0 +1,162 @@
+"""Compares the cluster and its repository with the ledger and the model. Each check returns a text for the table."""
+
+import json
+import re
+import ssl
+import tempfile
+from base64 import b64decode
+from datetime import datetime
+from pathlib import Path
+
+from cryptography import x509
+
+from apimachinery import Obj
+from contracts.storage_operations import AUTOMATIC_LABEL, Phase
+from skiff.backup import worker_passwords
+from tests.e2e.test_disaster_recovery import skiff
+from tests.e2e.year.applications import APPLICATIONS, NOTES, WIKI
+from tests.e2e.year.retention_model import Backup, retained
+from tests.e2e.year.site import PASSWORD, Site
+from tests.support.hosts.host import SKIFF
+from tests.support.waiting import eventually
+
+_CERTIFICATE_FILES = "pki/**/*.crt", "kubelet/pki/*-current.pem", "kubeconfig/*.conf"
+
+
+def live_data(site: Site) -> str:
+    count = 0
+    for application in APPLICATIONS:
+        start = site.now()
+        count += site.ledger.check(application.name, site.read(application), start, site.now())
+    return f"all {count} writes are there"
+
+
+def status(site: Site) -> str:
+    def is_healthy() -> bool:
+        result = site.server.skiff("status", "--timeout=100s", check=False)
+        print(result.stdout, result.stderr, flush=True)
+        return result.returncode == 0 and f"nodes: {len(site.nodes)} Ready" in result.stdout
+
+    eventually(is_healthy, "`skiff status` to succeed", 120, pause=5)
+    return "status is ok"
+
+
+def everything(site: Site) -> str:
+    return f"{live_data(site)}; {status(site)}; {retention(site)}"
+
+
+def created(obj: Obj) -> float:
+    return datetime.fromisoformat(obj["metadata"]["creationTimestamp"]).timestamp()
+
+
+def record_backups(site: Site, since: float = 0.0) -> list[Obj]:
+    """Waits until a backup has begun since a time, and none runs. Updates the model, and returns those backups."""
+
+    def finished_runs() -> list[Obj]:
+        runs = sorted(site.items("clusterbackups"), key=created)
+        is_idle = all(Phase(run.get("status", {}).get("phase", "Pending")).is_final for run in runs)
+        return runs if is_idle and created(runs[-1]) >= since else []
+
+    state = site.state
+    runs = eventually(finished_runs, "a finished backup", 400, pause=2)
+    for run in runs:
+        identifier, spec = run["status"].get("backup"), run.get("spec", {})
+        if not identifier or identifier in (*state.expired, *(backup.id for backup in state.backups)):
+            continue
+        is_of_rollback = run["metadata"]["name"].startswith("rollback")
+        names = [WIKI.name] if is_of_rollback else [application.name for application in APPLICATIONS]
+        backup = Backup(identifier, created(run), site.now(), names, is_complete=run["status"]["phase"] == "Succeeded")
+        state.backups.append(backup)
+        if spec.get("scheduled") or AUTOMATIC_LABEL in run["metadata"].get("labels", {}):
+            last_cycle = max(other.cycle or 0 for other in state.backups)
+            backup.cycle = last_cycle if spec.get("nodes") else last_cycle + 1
+            kept = retained(state.backups, state.keep, state.keep_monthly)
+            state.expired += [other.id for other in state.backups if other not in kept]
+            state.backups = kept
+    site.save()
+    return [run for run in runs if created(run) >= since]
+
+
+def _restic(site: Site, *words: str, worker: str = "") -> str:
+    location = site.repository / f"worker-{worker}" if worker else site.repository
+    password = worker_passwords.derive(PASSWORD, worker) if worker else PASSWORD
+    flags = f"--repo={location}", "--no-lock", "--no-cache"
+    return site.laptop.run("env", f"RESTIC_PASSWORD={password}", "restic", *flags, *words).stdout
+
+
+def data_snapshots(site: Site) -> set[str]:
+    """Returns the IDs of the snapshots in all repositories, except those of skiff's own records."""
+    workers = [path.name.removeprefix("worker-") for path in site.repository.glob("worker-*")]
+    listings = [json.loads(_restic(site, "snapshots", "--json", worker=worker)) for worker in ("", *workers)]
+    return {entry["id"] for listing in listings for entry in listing if "skiff-manifest" not in entry.get("tags", ())}
+
+
+def _manifest_snapshots(site: Site) -> dict[str, str]:
+    """Returns the snapshot of each manifest, by the ID of its backup."""
+    listing = json.loads(_restic(site, "snapshots", "--json", "--tag=skiff-manifest"))
+    tags = {tag: entry["id"] for entry in listing for tag in entry["tags"]}
+    return {tag.removeprefix("backup="): snapshot for tag, snapshot in tags.items() if tag.startswith("backup=")}
+
+
+def retention(site: Site) -> str:
+    record_backups(site)
+    found = set(_manifest_snapshots(site))
+    expected = {backup.id for backup in site.state.backups if not backup.is_legacy}
+    assert found == expected, f"missing backups: {expected - found}; not expired: {found - expected}"
+    return f"{len(site.state.backups)} backups remain, {len(site.state.expired)} expired"
+
+
+def repository(site: Site) -> str:
+    """Checks that skiff lists exactly the model's backups, and that restic has their snapshots and no others."""
+    summary = retention(site)
+    assert site.state.expired
+    listed = re.findall(r"(?m)^[0-9a-f]{8}", skiff(site.server, "backup", "list"))
+    assert sorted(listed) == sorted(backup.id[:8] for backup in site.state.backups), site.state.backups
+    expected = set(site.state.legacy_snapshots)
+    for snapshot in _manifest_snapshots(site).values():
+        manifest = json.loads(_restic(site, "dump", snapshot, "manifest.json"))
+        parts = [*manifest["nodes"], *manifest["volumes"]]
+        expected |= {part[key] for part in parts for key in ("snapshot", "changes") if part.get(key)}
+    found = data_snapshots(site)
+    assert found == expected, f"missing snapshots: {expected - found}; left over: {found - expected}"
+    return f"{summary}; restic has exactly their {len(found)} snapshots"
+
+
+def backup_contents(site: Site) -> str:
+    """Extracts each volume of each backup on the laptop, and compares it with the ledger at that time."""
+    counts = []
+    for backup in site.state.backups:
+        for application in (each for each in APPLICATIONS if each.name in backup.applications):
+            with tempfile.TemporaryDirectory(dir=site.directory) as scratch:
+                copy = Path(scratch, "volume")
+                source = f"--repository={site.repository}", f"--snapshot={backup.id}"
+                site.laptop.run(SKIFF, "backup", "extract", application.volume, "/", copy, *source)
+                found = application.read_copy(copy)
+            print(f"backup {backup.id}: {application.name} has {len(found)} records", flush=True)
+            counts.append(site.ledger.check(application.name, found, backup.start, backup.end))
+    return f"{len(counts)} volumes of {len(site.state.backups)} backups have their {sum(counts)} writes, none later"
+
+
+def certificate_expiries(site: Site) -> dict[str, float]:
+    """Returns when the certificates in the nodes' files and on their ports expire, except for CAs."""
+    pems = {"server:6443": ssl.get_server_certificate((site.server.address, 6443)).encode()}
+    for node in site.nodes:
+        pems[f"{node.name}:10250"] = ssl.get_server_certificate((node.address, 10250)).encode()
+        for path in (path for pattern in _CERTIFICATE_FILES for path in node.directory.glob(pattern)):
+            name, content = str(path.relative_to(site.nas)), path.read_bytes()
+            if embedded := re.search(rb'client-certificate-data"?: "?([\w+/=]+)', content):
+                pems[name] = b64decode(embedded[1])
+            elif path.suffix != ".conf":
+                pems[name] = content
+    parsed = {name: x509.load_pem_x509_certificate(pem) for name, pem in pems.items()}
+    return {name: each.not_valid_after_utc.timestamp() for name, each in parsed.items() if each.issuer != each.subject}
+
+
+def certificates(site: Site) -> str:
+    first, current = site.state.certificates, certificate_expiries(site)
+    assert max(first.values()) < site.now(), f"some needed no renewal: {first}"
+    stale = [name for name in {*first, *current} if current.get(name, 0) < site.now() + 180 * 86_400]
+    assert not stale, f"not renewed: {stale}"
+    for application in (WIKI, NOTES):  # one on each node, with root's own kubeconfig, which verifies the server
+        site.server.run("kubectl", "exec", "-n", application.name, "deployment/app", "--", "true")
+    return f"all {len(first)} of the installation have expired and were renewed; kubectl exec works"

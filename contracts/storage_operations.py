@@ -270,7 +270,10 @@ class ClusterBackup(Operation, frozen=True, kw_only=True):
 
     @property
     def is_scheduled(self) -> bool:
-        return self.spec.scheduled or self.is_automatic
+        """Whether it counts for its schedule. So did each backup of 78240e613, whose result has no manifest."""
+        status = self.status
+        has_legacy_result = status.phase.is_final and bool(status.nodes) and not (status.backup or status.repository)
+        return self.spec.scheduled or self.is_automatic or (has_legacy_result and not self.spec.verify)
 
     @property
     def created(self) -> float:

@@ -371,3 +371,12 @@ def test_a_backup_from_the_future_delays_none() -> None:
     harness = scheduled(intervalSeconds=1000)
     harness.finish(CLUSTER, 1e7, "Succeeded", **SAVED)
     assert harness.created(CLUSTER) == [DEFAULT]
+
+
+def test_an_upgrade_starts_no_backup_that_is_not_due() -> None:
+    """Its own restarts would break that. 78240e613 counted every run for the schedule, also the first, manual one."""
+    harness = scheduled(intervalSeconds=1000)
+    metadata = {"name": "manual", "creationTimestamp": timestamps.format(NOW)}
+    status = {"phase": "Succeeded", "nodes": SAVED["nodes"]}
+    harness.put(api.BACKUPS, {"metadata": metadata, "spec": {}, "status": status})
+    assert [harness.created(CLUSTER, after) for after in (999, 1000)] == [[], [DEFAULT]]

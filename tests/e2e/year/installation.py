@@ -115,13 +115,15 @@ def upgrade(site: Site) -> str:
 
 def upgrade_in_use(site: Site) -> str:
     with site.busy_databases():
-        return upgrade(site)
+        result = upgrade(site)
+    site.on_each(lambda node: skiff(node, "up", TRUST_THE_CLOCK))
+    return f"{result}; {checks.everything(site)}"
 
 
 def configure(site: Site) -> str:
     """Does what docs/security-advisories.md and docs/backup-contents.md say about a bind mount."""
     pinned = '{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"server"}}}}}'
     site.kubectl("patch", "deployment", "-n", RECIPES.name, "app", "-p", pinned)
-    site.on_each(lambda node: skiff(node, "up", TRUST_THE_CLOCK))
     skiff(site.server, "backup", "schedule", "set", f"--include-path={PROJECT}/data")
-    return checks.everything(site)
+    skiff(site.server, "backup", "schedule", "run")
+    return checks.retention(site)

@@ -42,6 +42,8 @@ from skiff.node.supervisor import unit_membership
 
 #: The `check` of the finding that says why the live checks have not run.
 STATE = "state"
+#: From this timeout on, checks take turns. All at once, they can make each other's requests time out on a slow host.
+SERIAL_FROM_TIMEOUT = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +129,8 @@ def run_checks(
     `with_host` adds the host's prerequisites; a host without a cluster is then not a problem.
     See `isolation.run_jobs` for `serial_seconds`.
     """
+    if timeout >= SERIAL_FROM_TIMEOUT:
+        serial_seconds = serial_seconds or isolation.SERIAL_SECONDS
     report = HealthReport()
     try:
         node = settings.load(layout.settings)

@@ -5,6 +5,7 @@ import re
 import ssl
 import tempfile
 from base64 import b64decode
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
 
@@ -14,10 +15,9 @@ from apimachinery import Obj
 from contracts.storage_operations import AUTOMATIC_LABEL, Phase
 from skiff.backup import worker_passwords
 from tests.e2e.test_disaster_recovery import skiff
-from tests.e2e.year.applications import APPLICATIONS, NOTES, WIKI
+from tests.e2e.year.applications import APPLICATIONS, NOTES, WIKI, Application
 from tests.e2e.year.retention_model import Backup, retained
 from tests.e2e.year.site import PASSWORD, Site
-from tests.support.hosts.host import SKIFF
 from tests.support.waiting import eventually
 
 _CERTIFICATE_FILES = "pki/**/*.crt", "kubelet/pki/*-current.pem", "kubeconfig/*.conf"
@@ -123,17 +123,21 @@ def repository(site: Site) -> str:
 
 
 def backup_contents(site: Site) -> str:
-    """Extracts each volume of each backup on the laptop, and compares it with the ledger at that time."""
-    counts = []
-    for backup in site.state.backups:
-        for application in (each for each in APPLICATIONS if each.name in backup.applications):
-            with tempfile.TemporaryDirectory(dir=site.directory) as scratch:
-                copy = Path(scratch, "volume")
-                source = f"--repository={site.repository}", f"--snapshot={backup.id}"
-                site.laptop.run(SKIFF, "backup", "extract", application.volume, "/", copy, *source)
-                found = application.read_copy(copy)
-            print(f"backup {backup.id}: {application.name} has {len(found)} records", flush=True)
-            counts.append(site.ledger.check(application.name, found, backup.start, backup.end))
+    """Extracts each volume of each backup, and compares it with the ledger at that time."""
+
+    def check(backup: Backup, application: Application) -> int:
+        with tempfile.TemporaryDirectory(dir=site.nas) as scratch:
+            archive, copy = Path(scratch, "volume.tar"), Path(scratch, "volume")
+            site.server.sh(f"skiff backup extract {application.volume} / - --snapshot={backup.id} > {archive}")
+            copy.mkdir()
+            site.laptop.run("tar", "--extract", "--touch", "--file", archive, "--directory", copy)
+            found = application.read_copy(copy)
+        print(f"backup {backup.id}: {application.name} has {len(found)} records", flush=True)
+        return site.ledger.check(application.name, found, backup.start, backup.end)
+
+    pairs = [(backup, app) for backup in site.state.backups for app in APPLICATIONS if app.name in backup.applications]
+    with ThreadPoolExecutor(3) as pool:
+        counts = list(pool.map(lambda pair: check(*pair), pairs))
     return f"{len(counts)} volumes of {len(site.state.backups)} backups have their {sum(counts)} writes, none later"
 
 

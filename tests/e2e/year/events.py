@@ -51,6 +51,11 @@ def run_schedule(site: Site) -> str:
     return checks.retention(site)
 
 
+def verify_backup(site: Site) -> str:
+    assert "matches its checksums" in skiff(site.server, "backup", "verify")
+    return "it matches its checksums"
+
+
 def reboot_all(site: Site) -> str:
     """Follows docs/runbook-patch-and-reboot.md from its second step, without apt."""
 
@@ -70,7 +75,7 @@ def reboot_all(site: Site) -> str:
     assert before.isdisjoint(node.wait_for_boot() for node in site.nodes)
     assert not any(node["spec"].get("unschedulable") for node in site.items("nodes"))
     assert "database system was shut down at" in site.kubectl("logs", "-nshop", "deployment/app")
-    return "both have rebooted and are uncordoned; PostgreSQL was shut down cleanly"
+    return "all have rebooted and are uncordoned; PostgreSQL was shut down cleanly"
 
 
 def recover_file(site: Site, backup_index: int) -> str:
@@ -244,4 +249,4 @@ def use_new_host(site: Site) -> str:
     _check_release(site)
     site.write_to()
     skiff(site.server, "backup", "schedule", "run")
-    return f"Helm has its release; {checks.everything(site)}"
+    return f"Helm has its release; {checks.retention(site)}"

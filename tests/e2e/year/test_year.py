@@ -30,7 +30,6 @@ INSTALLATION: dict[str, Step] = {
     "upgrade": installation.upgrade_in_use,
     "include the bind mount": installation.configure,
 }
-REBOOT: dict[str, Step] = {"run the schedule": events.run_schedule, "reboot all": events.reboot_all}
 DRAIN: dict[str, Step] = {
     "drain the worker": events.drain,
     "move SQLite back": partial(events.move_to_worker, application=NOTES),
@@ -41,16 +40,16 @@ ROLLBACK: dict[str, Step] = {
     "roll back": events.roll_back,
 }
 MONTHS: list[dict[str, Step]] = [
-    REBOOT,
+    {"run the schedule": events.run_schedule, "reboot all": events.reboot_all},
     {"recover a file": partial(events.recover_file, backup_index=-1)},
     {"edit the schedule: --at 03:30": events.change_backup_time},
     ROLLBACK,
     {"replicate SQLite": events.replicate, **DRAIN},
     {"power loss of both hosts": events.lose_power},
+    # No reboot from here on: running nodes have to renew their certificates.
     {"edit the schedule: --keep-monthly 6": events.lower_retention},
     ROLLBACK,
-    REBOOT,
-    # No reboot from here on: running nodes have to renew their certificates.
+    {"verify a backup": events.verify_backup},
     {"recover a file from before the upgrade": partial(events.recover_file, backup_index=0)},
     DRAIN,
     {
@@ -68,6 +67,8 @@ END: dict[str, Step] = {
     "lose both hosts, and restore on a new one": events.restore_on_new_host,
     "start it, and fail the worker over": events.start_new_host,
     "write and back up there": events.use_new_host,
+    "reboot it": events.reboot_all,
+    "last check": checks.everything,
 }
 
 

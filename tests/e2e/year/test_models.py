@@ -18,7 +18,7 @@ def test_the_ledger_notices_lost_changed_later_and_revived_writes(tmp_path: Path
     ledger = Ledger(tmp_path / "ledger")
     for found, time in ((first, 5), (first | {"failed": "torn"}, 5), (both, 15), (first, 25)):
         ledger.check("app", found, time, time + 1)
-    for found, time in (({}, 0), ({"first": "changed"}, 5), (both, 5), (first, 15), (both, 25)):
+    for found, time in ((dict[str, str](), 0), ({"first": "changed"}, 5), (both, 5), (first, 15), (both, 25)):
         with pytest.raises(AssertionError):
             ledger.check("app", found, time, time + 1)
 

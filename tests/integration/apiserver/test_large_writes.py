@@ -28,7 +28,7 @@ class StoppedClockLoop(ForkableEventLoop):
     def time(self) -> float:
         return 0.0
 
-    def call_at(self, when: float, callback: Any, *args: Any, **kwargs: Any) -> asyncio.TimerHandle:
+    def call_at(self, when: float, callback: Any, *args: Any, **kwargs: Any) -> Any:  # type: ignore[override]
         return super().call_at(0.0 if when <= IDLE_THRESHOLD_SECONDS else when, callback, *args, **kwargs)
 
 

@@ -20,7 +20,8 @@ python() { "$GATE_PYTHON" "$@"; }
 pytest() { python -m pytest -q --junitxml="$REPORTS/$RANDOM$RANDOM.xml" $GATE_FLAGS ${ONLY:+-k "$ONLY"} "$@"; }
 """
 #: An unattended suite is interrupted after this many times its usual duration, but not before the minimum.
-TIMEOUT_FACTOR, MIN_TIMEOUT_MINUTES = 6, 30
+#: The minimum allows for a slow and busy host. Most hangs end much earlier, at the time limit of their test.
+TIMEOUT_FACTOR, MIN_TIMEOUT_MINUTES = 6, 180
 POLL_SECONDS = 0.05
 
 

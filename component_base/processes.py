@@ -28,9 +28,19 @@ def start_ticks(pid: int) -> str:
 
     With the PID, this identifies a process even across exec(2), during which its command line is briefly empty.
     """
-    # comm is in parentheses and may contain spaces; the state is the first field after it.
-    fields = read_text_or_empty(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    fields = _stat_fields(pid)
     return "" if not fields or fields[0] == "Z" else fields[19]
+
+
+def is_runnable(pid: int) -> bool:
+    """Returns whether the main thread of a process is using or waiting for a CPU."""
+    return _stat_fields(pid)[:1] == ["R"]
+
+
+def _stat_fields(pid: int) -> list[str]:
+    """Returns the fields of proc_pid_stat(5) from the state on, or none if the process is gone."""
+    # comm is in parentheses and may contain spaces.
+    return read_text_or_empty(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
 
 
 def cpu_seconds(pid: int) -> float:

@@ -17,6 +17,7 @@ from typing import Any, NoReturn
 
 from component_base.clock import SystemClock
 from component_base.linux import open_pidfd
+from component_base.processes import is_runnable
 from skiff.errors import CommandError
 
 Job = Callable[[], Iterable[Any] | AsyncIterable[Any]]
@@ -24,6 +25,8 @@ PROGRESS_SECONDS = 5.0
 EXIT_SECONDS = 0.1
 #: For unattended jobs, most of which take less CPU time than a new process does.
 SERIAL_SECONDS = 2.0
+#: How often busy processes are checked for having begun to wait.
+BUSY_POLL_SECONDS = 0.02
 
 
 @dataclass
@@ -43,16 +46,22 @@ class _Worker:
     job: int
     since: float
 
+    def is_busy(self) -> bool:
+        """Returns whether it needs a CPU, or will once its last message has been read."""
+        return is_runnable(self.pid) or self.connection.poll()
+
 
 def run_jobs(
     jobs: Sequence[tuple[str, Job]],
     timeout: float,
     report: Callable[[str], None] = lambda _: None,
     serial_seconds: float = 0.0,
+    max_busy: float = math.inf,
 ) -> list[Outcome]:
     """Runs named generator functions for up to `timeout` seconds. What they yield must be picklable, and not None.
 
     With `serial_seconds`, one process runs them in turn, and another joins whenever no job has started for that long.
+    None joins while `max_busy` of them are using or waiting for a CPU.
     After half of the time, each remaining job gets its own.
     """
     clock = SystemClock()
@@ -66,9 +75,13 @@ def run_jobs(
         if not pending:
             return math.inf
         last_start = max((worker.since for worker in workers), default=-math.inf)
-        return min(last_start + serial_seconds, serial_deadline) - clock.monotonic()
+        now = clock.monotonic()
+        is_busy = len(workers) >= max_busy and sum(worker.is_busy() for worker in workers) >= max_busy
+        earliest = max(last_start + serial_seconds, now + BUSY_POLL_SECONDS if is_busy else now)
+        return min(earliest, serial_deadline) - now
 
     sys.stdout.flush()
+    next_report = clock.monotonic() + PROGRESS_SECONDS
     try:
         while True:
             while seconds_until_fork() <= 0:
@@ -80,8 +93,11 @@ def run_jobs(
             if not workers or (remaining := deadline - clock.monotonic()) <= 0:
                 break
             connections = [worker.connection for worker in workers]
-            readable = wait(connections, min(remaining, PROGRESS_SECONDS, seconds_until_fork()))
-            if not readable:
+            readable = wait(connections, min(remaining, next_report - clock.monotonic(), seconds_until_fork()))
+            if readable:
+                next_report = clock.monotonic() + PROGRESS_SECONDS
+            elif clock.monotonic() >= next_report:
+                next_report += PROGRESS_SECONDS
                 report(f"waiting for: {', '.join(jobs[worker.job][0] for worker in workers)}")
             for worker in [worker for worker in workers if worker.connection in readable]:
                 if _receive(worker.connection, outcomes[worker.job]):

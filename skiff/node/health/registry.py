@@ -42,8 +42,8 @@ from skiff.node.supervisor import unit_membership
 
 #: The `check` of the finding that says why the live checks have not run.
 STATE = "state"
-#: From this timeout on, checks take turns. All at once, they can make each other's requests time out on a slow host.
-SERIAL_FROM_TIMEOUT = 60.0
+#: How many checks compute at a time. On a slow host, all at once would make each other's requests time out.
+MAX_BUSY_CHECKS = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,8 +129,6 @@ def run_checks(
     `with_host` adds the host's prerequisites; a host without a cluster is then not a problem.
     See `isolation.run_jobs` for `serial_seconds`.
     """
-    if timeout >= SERIAL_FROM_TIMEOUT:
-        serial_seconds = serial_seconds or isolation.SERIAL_SECONDS
     report = HealthReport()
     try:
         node = settings.load(layout.settings)
@@ -150,7 +148,8 @@ def run_checks(
         if inactive:
             checks.append(Check("leaders", _remote_leaders))
         jobs += [(check.subject, partial(check.run, node, layout, clock)) for check in checks]
-    for (subject, _), outcome in zip(jobs, isolation.run_jobs(jobs, timeout, progress, serial_seconds), strict=True):
+    outcomes = isolation.run_jobs(jobs, timeout, progress, serial_seconds, MAX_BUSY_CHECKS)
+    for (subject, _), outcome in zip(jobs, outcomes, strict=True):
         results = outcome.items
         if isinstance(outcome.error, CommandError):
             results.append(Finding(subject, False, str(outcome.error), reason="CheckFailed"))

@@ -246,6 +246,8 @@ def start_new_host(site: Site) -> str:
 
 
 def use_new_host(site: Site) -> str:
+    # No node is left for the replica, so `skiff status` would fail.
+    site.kubectl("annotate", "-n", NOTES.name, "pvc/data", "storage.skiff.dev/replicate-")
     _check_release(site)
     site.write_to()
     skiff(site.server, "backup", "schedule", "run")

@@ -26,6 +26,7 @@ from skiff.backup import (
     namespace_copy,
     namespace_restore,
     namespace_restore_plan,
+    pinned_workloads,
     restore_outcome,
     restore_source,
     rollback_progress,
@@ -236,10 +237,24 @@ def create_objects(context: RestoreContext) -> None:
         context.problems += inventory.call_api(config, context.layout, explain)
 
 
+async def _describe_pinned_workloads(context: RestoreContext, client: RestClient) -> list[str]:
+    """Names those that worked at the backup, and select a node that this cluster lacks."""
+    worked = [saved for saved in context.awaited if restore_outcome.count_ready(saved.resource, saved.body)]
+    names = {(saved.resource.partition(".")[0], saved.name) for saved in worked}
+    namespace = next((saved.namespace for saved in worked if saved.pod_spec), "")
+    found = await pinned_workloads.without_node(client, namespace) if namespace else []
+    destination = context.options.destination or settings.require(context.layout).node_name
+    if found and not await client.find(f"/api/v1/nodes/{path_segment(destination)}"):  # this one may run no pods
+        destination = "NODE"
+    return [each.describe(destination) for each in found if (each.resource, each.body["metadata"]["name"]) in names]
+
+
 def wait_for_applications(context: RestoreContext) -> None:
     if context.awaited:
+        config = settings.require(context.layout)
+        context.problems += inventory.call_api(config, context.layout, partial(_describe_pinned_workloads, context))
         # Its pods cannot start on a volume that is missing or held, and the result is known to be incomplete.
         seconds = 0.0 if context.problems else context.options.timeout
         expected = restore_outcome.expected_counts(context.awaited)
         wait = partial(restore_outcome.wait, context.awaited, expected, seconds, SystemClock(), context.report)
-        context.problems += inventory.call_api(settings.require(context.layout), context.layout, wait)
+        context.problems += inventory.call_api(config, context.layout, wait)

@@ -12,7 +12,7 @@ from contracts.maintenance import MaintenanceSpec
 from contracts.volume_records import how_to_rescue
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup import inventory
+from skiff.backup import inventory, pinned_workloads
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.maintenance import DRY_RUN, TIMEOUT, run_maintenance
 from skiff.commands.token import call_api, require_control_plane
@@ -145,6 +145,9 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
             if inventory.volume_node_name(volume) == name:
                 claim = str(ClaimRecord.from_pv(volume))
                 click.echo(f"warning: the pods of PVC {claim} stay Pending; {how_to_rescue(claim, name, False)}")
+        for workload in await pinned_workloads.without_node(client):
+            if workload.hostname == name:
+                click.echo(f"warning: {workload.describe('NODE')}")
         click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
         if unconfirmed:
             raise CommandError(f"{unconfirmed} with --force")

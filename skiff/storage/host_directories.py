@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from apimachinery import timestamps
 from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath
-from skiff.backup import coverage, exclusions, host_path_restore, host_paths, manifests, saved_volumes
+from kubeclient.kubeconfig import KubeConfigError
+from skiff.backup import coverage, exclusions, host_path_restore, host_paths, manifests, pinned_workloads, saved_volumes
 from skiff.backup.catalog import Consistency
 from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.host_path_restore import Content, Request
@@ -24,7 +25,7 @@ from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
 from skiff.storage import cluster
 from skiff.storage.agent.backups import NodeBackups
-from skiff.storage.cluster import Cluster
+from skiff.storage.cluster import Cluster, is_ready
 from skiff.storage.node_parts import serve_part
 
 
@@ -137,18 +138,36 @@ class DirectoryRestore:
         return "\n  ".join(lines)
 
     def run(self) -> list[str]:
-        """Returns the flaws of what was restored."""
+        """Returns the flaws of what was restored, and what keeps pods from using it."""
         arguments = self.backups, self.manifest, self.source, self.requests
         if self._is_local:
             _restore_here(self.layout, *arguments, self.report)
         else:
             with prune_lock(self.layout, self.report, is_reader=True):
                 cluster.run(self.layout, self.report, partial(restore, *arguments))
-        return [
+        problems = [
             f"{request.target} is marked {request.saved} in the backup; check its databases before you start its pods"
             for request in self.requests
             if request.saved.flaw or request.saved.consistency != Consistency.CONSISTENT
         ]
+        if self.requests[0].target.node != self.source:
+            try:
+                problems += cluster.run(self.layout, self.report, self._describe_pinned_workloads)
+            except (CommandError, KubeConfigError) as error:
+                self.report(f"warning: it was not checked whether its pods still select node {self.source}: {error}")
+        return problems
+
+    async def _describe_pinned_workloads(self, api: Cluster) -> list[str]:
+        """Names the users of the directories that wait for the lost node."""
+        if is_ready((await api.nodes()).get(self.source)):
+            return []
+        directories = [host_paths.Directory(request.target, request.saved.excluded) for request in self.requests]
+        problems = []
+        for workload in await pinned_workloads.without_node(api.client, lost=self.source):
+            mounts = coverage.mounts(workload.namespace, workload.pod_spec, {})
+            if any(directory.is_needed_by(mount) for mount in mounts for directory in directories):
+                problems.append(workload.describe(self.requests[0].target.node))
+        return problems
 
 
 def describe(request: Request, content: Content) -> str:

@@ -140,3 +140,21 @@ def test_an_interrupted_restore_still_names_it(node: FakeNode, app: Path, monkey
         patch.setattr("skiff.backup.file_move_journal.move", Mock(side_effect=OSError("power loss")))
         node.skiff(restore, 1)
     assert f"--host-path=a:{app}" in node.skiff(restore, 3)
+
+
+@pytest.mark.parametrize("state", ["Ready", "NotReady", "removed"])
+def test_on_another_node_it_names_the_workloads_that_wait_for_the_lost_one(
+    node: FakeNode, app: Path, state: str
+) -> None:
+    node.add_node("b", "control-plane")
+    for name, path in (("photos", app / "db"), ("unrelated", app.with_name("other"))):
+        spec = writer(path)["spec"] | {"nodeSelector": {"kubernetes.io/hostname": "a"}}
+        body = {"metadata": {"name": name, "namespace": "shop"}, "spec": {"template": {"spec": spec}}}
+        node.api.add("/apis/apps/v1/deployments", body)
+    node.api.objects["nodes"][0]["status"]["conditions"][0]["status"] = str(state == "Ready")
+    if state == "removed":
+        del node.api.objects["nodes"][0]
+    output = node.skiff(f"restore --host-path=a:{app} --to=b --yes", 0 if state == "Ready" else 3)
+    patch = '{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"b"}}}}}'
+    assert (f"kubectl patch -n shop deployments/photos -p '{patch}'" in output) == (state != "Ready")
+    assert "unrelated" not in output

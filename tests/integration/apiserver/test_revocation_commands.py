@@ -146,6 +146,18 @@ def test_an_unconfirmed_revocation_is_an_error_but_does_not_keep_the_node(
     assert "the revocation is recorded, but" in result.output
 
 
+def test_a_workload_that_selects_the_removed_node_is_named(api: httpx.Client, layout: Layout, namespace: str) -> None:
+    labels = {"kubernetes.io/hostname": "selected"}
+    api.post("/api/v1/nodes", json={"metadata": {"name": "selected", "labels": labels}}).raise_for_status()
+    pod = {
+        "metadata": {"labels": labels},
+        "spec": {"nodeSelector": labels, "containers": [{"name": "c", "image": "i"}]},
+    }
+    body = {"metadata": {"name": "web"}, "spec": {"selector": {"matchLabels": labels}, "template": pod}}
+    api.post(f"/apis/apps/v1/namespaces/{namespace}/deployments", json=body).raise_for_status()
+    assert f"kubectl patch -n {namespace} deployments/web" in skiff(layout, "node", "remove", "selected")
+
+
 def test_a_stopped_apiserver_need_not_confirm(layout: Layout) -> None:
     (layout.kubeconfigs / APISERVERS_FILE).write_text(f"https://127.0.0.1:{free_ports(1)[0]}\n")
     assert "are revoked" in skiff(layout, "node", "remove", "lost", "--force")

@@ -1,6 +1,8 @@
 """`skiff restore --namespace` only succeeds if what ran at the backup runs again."""
 
+import json
 import re
+import shlex
 
 from apimachinery import Obj
 from skiff.testing import ClusterFactory
@@ -52,6 +54,20 @@ def test_classes_are_created_and_permissions_only_on_request(site: Site, cluster
         site.restore(re.findall("`(.*?)`", output)[-1])
         assert new.is_allowed("system:serviceaccount:shop:default", "list", "boats.example.com")
         assert (new.get("clusterrolebinding/other"), new.list("boats")) == (None, [])
+
+
+def test_a_workload_that_selects_a_missing_node_gets_a_command_that_moves_it(site: Site) -> None:
+    hostname = "kubernetes.io/hostname"
+    site.cluster.patch("node/node-1", {"metadata": {"labels": {hostname: "old"}}})
+    site.cluster.apply(workload("Deployment", "web:1", "", {"nodeSelector": {hostname: "old"}}))
+    assert site.running() == ["web:1"]
+    site.back_up()
+    site.delete_namespace()
+    site.cluster.patch("node/node-1", {"metadata": {"labels": {hostname: "node-1"}}})
+    [command] = re.findall("`kubectl patch -n shop (.*?)`", site.restore(code=3))
+    name, _, patch = shlex.split(command)
+    site.cluster.patch(name, json.loads(patch.replace("NODE", "node-1")))
+    assert site.running() == ["web:1"]
 
 
 def test_a_custom_resource_in_a_version_that_is_not_served(site: Site) -> None:

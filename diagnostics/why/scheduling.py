@@ -68,6 +68,8 @@ def no_selected_node(spec: Obj, nodes: Sequence[Obj], owner: str) -> Finding:
         values = [labels_of(node)[key] for node in nodes if key in labels_of(node)]
         if value not in values:
             cause = f"no node has the label {key}={value} of the nodeSelector{alternatives(value, values)}"
+            if key == "kubernetes.io/hostname":  # another value would strand that node's local volumes
+                return Finding(cause, f"correct nodeSelector in {owner}, once its host directories are on that node")
             command = shell_command("skiffctl label nodes NODE", f"{key}={value}")
             return Finding(cause, f"correct nodeSelector in {owner}, or: {command}")
     terms = field(spec, f"affinity.nodeAffinity.{_REQUIRED}.nodeSelectorTerms")

@@ -54,7 +54,10 @@ def request_for(
 
 async def check(request: Request, api: Cluster) -> Content:
     """Runs `host_path_restore.check` on the target's node."""
-    async with api.agent(request.target.node, (await api.nodes()).get(request.target.node)) as agent:
+    name, nodes = request.target.node, await api.nodes()
+    if name not in nodes and name != api.node_name:
+        raise CommandError(f"{name} is not a node of this cluster; choose one of `kubectl get nodes` with --to")
+    async with api.agent(name, nodes.get(name)) as agent:
         return await agent.call(NodeBackups.check_host_path, request)
 
 

@@ -158,3 +158,7 @@ def test_on_another_node_it_names_the_workloads_that_wait_for_the_lost_one(
     patch = '{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"b"}}}}}'
     assert (f"kubectl patch -n shop deployments/photos -p '{patch}'" in output) == (state != "Ready")
     assert "unrelated" not in output
+
+
+def test_a_removed_node_is_no_target(node: FakeNode, app: Path) -> None:
+    assert "with --to" in node.skiff(f"restore --host-path={app} --as=removed:{app} --yes", 1)

@@ -175,6 +175,11 @@ def node(name: str, cpu: str = "4", taint: str = "", **labels: str) -> dict[str,
             "no node has the label disk=sdd of the nodeSelector, but there is ssd; correct nodeSelector in",
         ),
         (
+            {"nodeSelector": {"kubernetes.io/hostname": "lost"}},
+            [node("n1")],
+            "once its host directories are on that node",
+        ),
+        (
             {},
             [node("n1"), node("n2", "1")],
             "the pod requests 3 cpu, and no eligible node has more free than 2 (n1); ",

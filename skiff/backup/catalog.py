@@ -16,15 +16,24 @@ import msgspec
 from contracts.backup_manifests import WHOLE_VOLUME
 from contracts.local_path_volumes import VOLUME_NAME
 from contracts.volume_records import Generation
+from skiff.backup import fair_share
 
 NODE_TAG, VOLUME_TAG = "skiff-node", "skiff-volume"
 #: Its value identifies the ClusterBackup that has made a snapshot.
 RUN_TAG = "skiff-run"
 CLUSTER_FILE, IMAGES = "cluster.tar", "images"
+#: For the tags of a part's volumes, with their flags. They must fit on restic's command line, and pass the relay.
+MAX_TAG_BYTES = 1_000_000
+#: The defect of a part whose tags lack volumes. Only its manifest has them all.
+UNLISTED = "unlisted-volumes"
+#: How many snapshots one part may have, which the relay enforces.
+MAX_SNAPSHOTS = 5000
 #: Hides a volume's tags from earlier versions, which would restore one with exclusions as if it were whole.
 _HIDDEN = "v2:"
 #: Also that of a host directory; see `host_paths.volume_name`.
 _STORED_NAME = re.compile(f"{VOLUME_NAME.pattern}|host-[0-9a-f]{{32}}")
+#: On a command line: `--tag=`, a null byte and a pointer.
+_FLAG_BYTES = 15
 _SECONDS = r"[0-9]{1,11}(\.[0-9]+)?"
 #: The required tags and their values. Other hosts write them too, and `volumes` becomes an argument of restic.
 _TAGS = {NODE_TAG: "", "cluster": ".*", "time": _SECONDS, "interval": _SECONDS, "volumes": "[0-9a-f]*"}
@@ -128,6 +137,14 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
             *(tag for name in self.volumes for tag in self._volume_tags(name)),
             *(f"defect={defect}" for defect in sorted(self.defects)),
         ]
+
+    def unlisted(self) -> dict[str, str]:
+        """Returns the volumes whose tags exceed MAX_TAG_BYTES; see `fair_share.overflow`."""
+        entries = []
+        for name in sorted(self.volumes, key=lambda name: not self.volume(name).snapshot):
+            owner = f"namespace {self.volumes[name].partition('/')[0]}" if VOLUME_NAME.fullmatch(name) else "the host"
+            entries.append((name, owner, sum(len(tag.encode()) + _FLAG_BYTES for tag in self._volume_tags(name))))
+        return fair_share.overflow(entries, MAX_TAG_BYTES)
 
     def _volume_tags(self, name: str) -> list[str]:
         fields = msgspec.to_builtins(self.stored.get(name, VolumeBackup()))

@@ -3,16 +3,20 @@
 import math
 from collections.abc import Iterator, Mapping, Sequence
 
+import msgspec
 from msgspec.structs import replace
 
 from component_base.logs import escape_control_chars
 from contracts.backup_manifests import DAMAGED, UNCHECKED, Manifest, ManifestNode, ManifestVolume
 from contracts.local_path_volumes import VOLUME_NAME
-from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
+from skiff.backup import fair_share
+from skiff.backup.catalog import UNLISTED, Consistency, NodeBackup, VolumeBackup
 
 #: The limit for one node. A worker can report any number of directories that have no PersistentVolume.
 MAX_ORPHANS = 200
 MAX_TEXT = 330
+#: For all volumes as JSON. The datastore takes objects of 1.5 MiB, and a ClusterBackup's status needs less for each.
+MAX_VOLUME_BYTES = 1280 << 10
 #: A host directory has no UID. One that has shrunk by this factor may have been lost and created again.
 SHRINK_FACTOR = 2
 
@@ -49,9 +53,26 @@ def assemble(
     return replace(draft, volumes=tuple(sorted(volumes.values(), key=lambda volume: (volume.label, volume.name))))
 
 
+def fit(manifest: Manifest) -> tuple[Manifest, list[str]]:
+    """Leaves out the newest volumes of the largest namespaces beyond MAX_VOLUME_BYTES. Also returns the problem."""
+
+    def owner(volume: ManifestVolume) -> str:
+        if volume.hostPath:
+            return "the hosts"
+        # A node can report any PVC for a directory that has no PersistentVolume.
+        return f"namespace {volume.claim.partition('/')[0]}" if volume.is_expected else f"node {volume.node}"
+
+    by_age = sorted(manifest.volumes, key=lambda volume: volume.created)
+    entries = ((volume.name, owner(volume), len(msgspec.json.encode(volume)) + 1) for volume in by_age)
+    if not (left_out := fair_share.overflow(entries, MAX_VOLUME_BYTES)):
+        return manifest, []
+    problem = f"{fair_share.describe(left_out)} are not backed up, since one backup cannot list so many; delete some"
+    return replace(manifest, volumes=tuple(v for v in manifest.volumes if v.name not in left_out)), [problem]
+
+
 def describe_node(name: str, is_worker: bool, part: NodeBackup) -> ManifestNode:
     """Returns the entry for a node's report. A worker never has the datastore, whatever it says."""
-    defects = part.defects & {"lacks-images", UNCHECKED} if is_worker else part.defects - {"no-volumes"}
+    defects = part.defects & {"lacks-images", UNCHECKED, UNLISTED} if is_worker else part.defects - {"no-volumes"}
     has_datastore = part.has_datastore and not is_worker
     return ManifestNode(
         name=name, worker=is_worker, snapshot=part.id, datastore=has_datastore, defects=tuple(sorted(defects))

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -20,6 +21,7 @@ from skiff.backup import (
     catalog,
     coverage,
     datastore,
+    fair_share,
     file_move_journal,
     hooks,
     host_paths,
@@ -34,6 +36,9 @@ from skiff.backup.volume_backup import VolumeUploader
 from skiff.errors import CommandError
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
+
+#: Namespaces with up to this many volumes on a node are backed up in the order of their names.
+FEW_VOLUMES = 5
 
 
 class PartRequest(msgspec.Struct, frozen=True):
@@ -137,11 +142,28 @@ class BackupRun:
             stored=stored,
             defects=frozenset(self._defects),
         )
-        tags = [*backup.tags(), *self._run_tags]
+        listed = self._fit_tags(backup)
+        tags = [*listed.tags(), *self._run_tags]
         identifier, error = self._restic.backup(staging, sorted(os.listdir(staging)), backup.node, tags)
         if error:
             raise CommandError(f"the backup failed: {error}")
-        return replace(backup, id=identifier)
+        return replace(backup if self._request.run else listed, id=identifier)
+
+    def _fit_tags(self, backup: NodeBackup) -> NodeBackup:
+        """Returns as much of a part as its tags can describe. Without a run, there may be no manifest for the rest."""
+        if not (unlisted := backup.unlisted()):
+            return backup
+        text = f"the node has too many volumes to list, so {fair_share.describe(unlisted)}"
+        if self._request.run:
+            self.warnings.insert(0, f"{text} can be restored only with the main password")
+        else:
+            self.problems.insert(0, f"{text} are not backed up")
+        return replace(
+            backup,
+            volumes={name: claim for name, claim in backup.volumes.items() if name not in unlisted},
+            stored={name: volume for name, volume in backup.stored.items() if name not in unlisted},
+            defects=backup.defects | {catalog.UNLISTED},
+        )
 
     def _record_problems(self, defect: str, problems: Sequence[str]) -> None:
         if problems:
@@ -198,15 +220,19 @@ class BackupRun:
         )
         stored = {name: VolumeBackup() for name, claim in claims.items() if not self._has_directory(name, claim)}
         by_namespace = {name: self._namespace_of(name, claims[name], pods) for name in claims if name not in stored}
-        for namespace in sorted({*by_namespace.values(), *(pod["metadata"]["namespace"] for pod in pods)}):
+        counts = Counter(by_namespace.values())
+        namespaces = {*counts, *(pod["metadata"]["namespace"] for pod in pods)}
+        # The largest come last, and so get the snapshots that the others have not needed.
+        for namespace in sorted(namespaces, key=lambda name: (max(counts[name], FEW_VOLUMES), name)):
             own_pods = [pod for pod in self._list_pods() if pod["metadata"]["namespace"] == namespace]
             hook_pods = uploader.without_repair_pods(own_pods) if self._request.only_volumes is None else []
             try:
                 failures = hooks.run_backup_hooks(hooks.PRE, hook_pods, config, layout, self._progress)
                 self.problems += failures
                 names = [name for name in by_namespace if by_namespace[name] == namespace]
-                for name, volume in uploader.store(names, own_pods).items():
+                for name, volume in uploader.store(names, own_pods, max(1, len(counts))).items():
                     stored[name] = replace(volume, defect="hook-failed") if failures else volume
+                del counts[namespace]
             finally:
                 self.problems += hooks.run_backup_hooks(hooks.POST, hook_pods, config, layout, self._progress)
         for warning in self.warnings:

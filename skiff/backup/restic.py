@@ -402,8 +402,12 @@ class Restic:
 
     def is_complete(self, snapshots: Sequence[str]) -> bool:
         """Returns whether the snapshots exist, and the index has all their data."""
-        result = self._run("stats", "--no-lock", "--mode=raw-data", *snapshots, tolerate=r"(blob|id) \S+ not found")
-        return not result.returncode and "Ignoring" not in _errors(result)
+        for start in range(0, len(snapshots), MAX_IDS):
+            batch = snapshots[start : start + MAX_IDS]
+            result = self._run("stats", "--no-lock", "--mode=raw-data", *batch, tolerate=r"(blob|id) \S+ not found")
+            if result.returncode or "Ignoring" in _errors(result):
+                return False
+        return True
 
     def repair(self, damage: Damage) -> None:
         """Replaces damaged files from the cache, or takes them out of the index so that backups upload them again.

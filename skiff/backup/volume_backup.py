@@ -20,7 +20,7 @@ from skiff.backup import exclusions, file_move_journal, host_paths, inventory, p
 from skiff.backup.capture import pause
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError, Entries, Scan, filesystem_time_ns, scan, wait_for_writes, walk
-from skiff.backup.catalog import MAX_BYTES, Consistency, VolumeBackup
+from skiff.backup.catalog import MAX_BYTES, MAX_SNAPSHOTS, Consistency, VolumeBackup
 from skiff.backup.restic import Restic, ResticError
 from skiff.backup.restic_output import listed_name
 from skiff.backup.volume_data import SCRATCH
@@ -78,21 +78,27 @@ class VolumeUploader:
     full_reads: dict[str, str] = field(default_factory=dict)
     #: By volume, why its pause was longer than its changes needed.
     full_scans: dict[str, str] = field(default_factory=dict)
+    #: The snapshots of all namespaces so far.
+    _snapshots: int = 0
     #: The limits of the current namespace.
+    _max_snapshots: int = 0
     _started: float = 0.0
     _deadline: float = 0.0
     _unallocated_bytes: int = 0
     #: Where the files of the current group's volumes are.
     _paths: dict[str, Path] = field(default_factory=dict)
 
-    def store(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
+    def store(self, names: Sequence[str], pods: Sequence[Obj], namespaces: int = 1) -> dict[str, VolumeBackup]:
         """Stores a namespace's volumes, those of one pod together. Leaves out deleted ones.
 
+        It gets an equal share of the remaining snapshots among the `namespaces` that are left, including itself.
         Raises CommandError or OSError if the repository is unavailable.
         """
         stored: dict[str, VolumeBackup] = {}
         self._started, self._unallocated_bytes = SystemClock().monotonic(), 0
         self._deadline = self._started + BASE_TIMEOUT_SECONDS
+        # The last one is the node's own.
+        self._max_snapshots = self._snapshots + (MAX_SNAPSHOTS - 1 - self._snapshots) // namespaces
         for name in names:
             if WHOLE_VOLUME in self.excluded.get(name, ()):
                 stored[name] = self._store_empty(name)
@@ -122,8 +128,9 @@ class VolumeUploader:
             with Pool(LocalPathVolumeStore(self.directory)).files(name) as live:
                 self._check_exclusions(name, live)
                 exclusions.copy_owner_and_mode(live, empty)
+            self._count_snapshot()
             snapshot, _ = self.restic.backup(empty.parent, [name], self.host, self.tags, quiet=True)
-        except (ResticError, OSError) as error:
+        except (CaptureError, ResticError, OSError) as error:
             self.problems.append(f"{self._title([name])} is not backed up: {error}")
             return VolumeBackup()
         finally:
@@ -225,7 +232,8 @@ class VolumeUploader:
                 try:
                     step(name)
                 except (CaptureError, ResticError, OSError) as error:
-                    self.restic.snapshots()  # raises if the repository is at fault
+                    if not isinstance(error, CaptureError):  # a listing for each of thousands would take hours
+                        self.restic.snapshots()  # raises if the repository is at fault
                     copies.pop(name, None)
                     if self._exists(name):
                         self.problems.append(f"{self._title([name])} is not backed up: {error}")
@@ -261,8 +269,14 @@ class VolumeUploader:
         timeout = self._deadline - SystemClock().monotonic()
         if timeout <= 0:
             raise CaptureError("its namespace's volumes take too long to read")
+        self._count_snapshot()
         empty = [f"{name}/{path}" for name in names for path in self.excluded.get(name, ())]
         return self.restic.backup(directory, names, self.host, self.tags, parent, exclude, timeout, empty=empty)
+
+    def _count_snapshot(self) -> None:
+        if self._snapshots >= self._max_snapshots:
+            raise CaptureError("its namespace has too many volumes on this node; delete some, or migrate them")
+        self._snapshots += 1
 
     def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[str]]:
         """Returns the volume's previous snapshot, if any, and the files that are not to be taken from it."""

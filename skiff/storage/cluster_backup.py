@@ -324,7 +324,7 @@ class _Backup:
             nodes=tuple(sorted(map(_describe_part, parts), key=lambda node: node.name)),
         )
         reports = {part.node: part.backup for part in parts if part.backup}
-        draft = manifests.assemble(draft, reports, self._volumes, await self._list_volumes())
+        draft, left_out = manifests.fit(manifests.assemble(draft, reports, self._volumes, await self._list_volumes()))
         known = await repository_lease.circumstances(cluster, self._location, self._request.run)
         known = dataclasses.replace(known, busy_nodes={*known.busy_nodes, *self._tasks})
         is_repeated = bool(operation.object.spec.nodes)
@@ -334,7 +334,7 @@ class _Backup:
             lateNodes=tuple(self._tasks),
             nodes=tuple(part.status for part in parts),
             volumes=tuple(_volume_status(manifest, volume) for volume in manifest.volumes if volume.claimUid),
-            problems=tuple(dict.fromkeys([*writer.problems, *_unexplained_directories(manifest, reports)])),
+            problems=tuple(dict.fromkeys([*left_out, *writer.problems, *_unexplained_directories(manifest, reports)])),
             scheduleGeneration=planned.metadata.generation if planned else 0,
             warnings=tuple(dict.fromkeys(writer.warnings)),
         )

@@ -18,6 +18,7 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 
 from component_base import subprocesses
+from skiff.backup.catalog import MAX_SNAPSHOTS
 from skiff.backup.restic import Restic
 from skiff.storage.protocol import StorageRequest
 from skiff.storage.relay import backends, restic_format
@@ -29,7 +30,7 @@ _PATH = re.compile(r"/(config|(?P<kind>data|index|keys|locks|snapshots)/(?P<name
 BLOBS_PER_INDEX = 50_000
 MAX_SNAPSHOT_BYTES = 1 << 20
 #: In one backup. The control plane has to read them all.
-MAX_SNAPSHOTS, MAX_LOCKS = 5000, 100
+MAX_LOCKS = 100
 MAX_TOTAL_SNAPSHOT_BYTES = 8 << 20
 
 

@@ -3,7 +3,9 @@
 import json
 import os
 import shutil
-from collections.abc import Callable
+import tempfile
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from apimachinery import Obj
@@ -14,6 +16,8 @@ from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
 from skiff.backup import file_move_journal
+from skiff.backup.catalog import IMAGES
+from skiff.backup.restic import Restic
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 
@@ -62,6 +66,25 @@ def export(entries: list[Obj], layout: Layout, target: Path) -> list[str]:
             failures.append(f"image {entry['annotations'][_NAME]} is damaged ({error}); build or load it again")
     _write_index(target, exported)
     return failures
+
+
+def saved_ids(restic: Restic, snapshot: str, tags: Iterable[str]) -> set[tuple[str, str]]:
+    """Returns the tag and image ID for those of `tags` that a trusted node's part has. Raises CommandError, OSError."""
+
+    def read(path: str) -> Obj:
+        with tempfile.TemporaryFile() as file:
+            restic.write_output(["dump", snapshot, f"/{IMAGES}/{path}"], file.fileno())
+            file.seek(0)
+            document: Obj = json.load(file)
+            return document
+
+    digests = {entry["annotations"][_NAME]: entry["digest"] for entry in read("index.json")["manifests"]}
+    found = set()
+    for tag in tags:
+        with suppress(ValueError):  # a pod can have an invalid reference
+            if digest := digests.get(str(parse_reference(tag))):
+                found.add((tag, read(f"blobs/{digest.replace(':', '/')}")["config"]["digest"]))
+    return found
 
 
 async def import_restored(layout: Layout, report: Callable[[str], None]) -> None:

@@ -1,7 +1,6 @@
 """Decides what a rollback does with each object of a namespace. Pure."""
 
-import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -9,7 +8,6 @@ from apimachinery import Obj
 from apimachinery.patch import merge_patch
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from diagnostics.why.objects import field
-from kubeclient.drain import is_mirror_pod
 from skiff.backup import object_differences, workload_state
 from skiff.backup.copy_hazards import has_own_load_balancer_ip
 from skiff.backup.copy_ownership import helm_release
@@ -29,7 +27,6 @@ _CONTROLLERS = {
     "objectset.rio.cattle.io/id": "Fleet",
     "configmanagement.gke.io/managed": "Config Sync",
 }
-_DIGEST = re.compile(r"(?P<repository>.*@)?(?P<digest>sha256:[0-9a-f]{64})")
 
 
 class Action(StrEnum):
@@ -211,49 +208,3 @@ def gitops_controllers(steps: Sequence[Step]) -> Iterator[tuple[str, Step]]:
         managers = [entry.get("manager", "") for entry in field(step.live, "metadata.managedFields", ())]
         names += ["Argo CD" for manager in managers if manager.startswith("argocd-")]
         yield from ((name, step) for name in names[:1])
-
-
-def moved_tags(stored: Sequence[SavedObject], live: Sequence[SavedObject]) -> dict[str, str]:
-    """Returns the exact image that each tag had at the backup, if it now has another one, or probably has.
-
-    Otherwise an upgrade by a tag such as `latest` would not be undone. `stored` includes the backup's pods.
-    If they ran several images of a tag, that of the newest pod counts, since it may have migrated the data.
-    """
-    before, now = _running_images(stored), _running_images(live)
-    in_templates = {container.get("image") for obj in live for container in _containers(obj)}
-    moved = {}
-    for tag, images in before.items():
-        is_latest = tag.endswith(":latest") or ":" not in tag.rpartition("/")[2]
-        has_moved = not set(now[tag]) <= set(images) if tag in now else is_latest or not in_templates.isdisjoint(images)
-        if has_moved:
-            moved[tag] = images[-1]
-    return moved
-
-
-def _running_images(objects: Sequence[SavedObject]) -> dict[str, list[str]]:
-    """Returns the exact images by tag, from the oldest pod's to the newest one's."""
-    found: dict[str, list[str]] = {}
-    pods = (o for o in objects if o.resource == "pods" and not workload_state.is_finished("pods", o.body))
-    for pod in sorted(pods, key=lambda pod: field(pod.body, "metadata.creationTimestamp", "")):
-        if is_mirror_pod(pod.body):  # any worker can create one in any namespace
-            continue
-        tags = {container["name"]: container["image"] for container in _containers(pod)}
-        for key in ("status.initContainerStatuses", "status.containerStatuses"):
-            for status in field(pod.body, key, ()):
-                tag, image = tags.get(status["name"]), _DIGEST.fullmatch(status.get("imageID", ""))
-                if tag and image and not _DIGEST.fullmatch(tag):
-                    # A node reports it, so it must not choose the repository. A local image has only an ID.
-                    found.setdefault(tag, []).append(f"{tag}@{image['digest']}" if image["repository"] else image[0])
-    return found
-
-
-def pin_images(objects: Sequence[SavedObject], images: Mapping[str, str]) -> None:
-    """Replaces tags by the results of `moved_tags`, in place."""
-    for saved in (each for owner in objects for each in (owner, *owner.dependents)):
-        for container in _containers(saved):
-            if container.get("image") in images:
-                container["image"] = images[container["image"]]
-
-
-def _containers(saved: SavedObject) -> list[Obj]:
-    return [*field(saved.pod_spec, "initContainers", ()), *field(saved.pod_spec, "containers", ())]

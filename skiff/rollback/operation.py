@@ -5,7 +5,8 @@ match, until the command has been repeated.
 """
 
 import asyncio
-from collections.abc import Sequence
+import dataclasses
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -17,17 +18,27 @@ from apimachinery.errors import tolerate
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import UNCHECKED, Manifest
 from contracts.volumes import VOLUMES
+from cri_shim.images.peer_images import SOURCE_NODE_LABELS
 from diagnostics.why.objects import field
-from skiff.backup import host_paths, manifests, namespace_restore, restore_outcome, served_versions, workload_state
+from skiff.backup import (
+    host_paths,
+    images,
+    manifests,
+    namespace_restore,
+    restore_outcome,
+    served_versions,
+    workload_state,
+)
 from skiff.backup.catalog import Consistency
 from skiff.backup.host_path_restore import Content
 from skiff.backup.namespace_copy import start_patch, stop_patch
 from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.backup.repository import Backups
+from skiff.backup.restic import Restic
 from skiff.backup.restore_context import RestoreContext
 from skiff.backup.rollback_progress import Progress, describe_mismatch, progress_in
 from skiff.errors import CommandError
-from skiff.rollback import data_plan, object_plan, objects, pod_quota
+from skiff.rollback import data_plan, image_pins, object_plan, objects, pod_quota
 from skiff.rollback.object_plan import JOBS, Action, Step
 from skiff.rollback.pod_quota import PodQuota
 from skiff.storage import claim_restore, cluster_backup, host_directories, repository_lease
@@ -144,15 +155,16 @@ class Rollback:
             raise CommandError(f"a rollback of this namespace has begun on node {earlier.node}; continue it there")
         pod_quota.show_jobs_as_before(live, earlier)
         running = (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body))
+        moved = image_pins.moved_tags(self._context.stored_objects, live)
         self._progress = Progress(
             node=own,
             target=target,
             ready=restore_outcome.expected_counts([obj for obj in live if obj.resource != "pods"]),
-            images=object_plan.moved_tags(self._context.stored_objects, live),
+            images=await self._choose_images(moved, live),
             jobs=frozenset(job.body["metadata"]["uid"] for job in running if not job.body["spec"].get("suspend")),
         )
         if earlier and earlier.target == target:
-            object_plan.pin_images(self._saved, earlier.images)
+            image_pins.pin(self._saved, earlier.images)
             # One that was interrupted while it waited for its pods may have been left so for weeks.
             if earlier.has_started and object_plan.is_upgraded_again(
                 object_plan.plan(self._saved, live, lambda _: False)
@@ -162,10 +174,31 @@ class Rollback:
                     f"begin anew, since objects have changed after the rollback that saved {earlier.saved}"
                 )
             else:
-                self._progress = replace(earlier, node=own)
+                self._progress, moved = replace(earlier, node=own), {}
         elif earlier and not earlier.has_started:  # no pod has written since it saved the state
             self._progress = replace(self._progress, saved=earlier.saved, volumes=earlier.volumes, ready=earlier.ready)
-        object_plan.pin_images(self._saved, self._progress.images)
+        image_pins.pin(self._saved, self._progress.images)
+        unconfirmed = sorted(moved.keys() - self._progress.images.keys())
+        self.obstacles += [image_pins.describe_unconfirmed(tag, moved[tag]) for tag in unconfirmed]
+
+    async def _choose_images(
+        self, moved: Mapping[str, Sequence[image_pins.Report]], live: Sequence[SavedObject]
+    ) -> dict[str, str]:
+        labels = {name: field(node, "metadata.labels", {}) for name, node in (await self._cluster.nodes()).items()}
+        trusted = {name for name in labels if not labels[name].keys().isdisjoint(SOURCE_NODE_LABELS)}
+        trusted |= {node.name for node in self._manifest.nodes if not node.worker}
+        volumes = [volume for volume in await self._cluster.volumes() if volume.claim.namespace == self._namespace]
+        evidence = image_pins.Evidence(trusted, {v.claim.name: v.node for v in volumes if v.is_bound})
+        chosen, saved = image_pins.choose(moved, self._saved, live, evidence), set[tuple[str, str]]()
+        for node in self._manifest.nodes if moved.keys() - chosen.keys() else ():
+            if node.snapshot and node.name in trusted:
+                try:
+                    access = await asyncio.to_thread(self._context.backups.access, self._manifest, node.name)
+                    restic = Restic(access, None, self._cluster.report)
+                    saved |= await asyncio.to_thread(images.saved_ids, restic, node.snapshot, moved.keys() - chosen)
+                except (CommandError, OSError) as error:
+                    self.lines.append(f"warning: the saved images of node {node.name} cannot be read: {error}")
+        return image_pins.choose(moved, self._saved, live, dataclasses.replace(evidence, saved_images=saved))
 
     async def _check_directories(self) -> list[str]:
         lines = []

@@ -173,6 +173,25 @@ def test_a_moved_tag_is_pinned(site: Site) -> None:
     assert site.started() == {"web:stable", "db:latest"}
 
 
+@pytest.mark.long
+def test_a_workers_image_id_needs_confirmation(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def report(image_id: str) -> None:
+        site.cluster.wait_until_idle()
+        [status] = site.get("pod/web-0")["status"]["containerStatuses"]
+        site.cluster.patch("pod/web-0", {"status": {"containerStatuses": [status | {"imageID": image_id}]}}, "status")
+
+    old, saved = f"sha256:{'1' * 64}", set[tuple[str, str]]()
+    monkeypatch.setattr("skiff.backup.images.saved_ids", lambda *_: saved, raising=False)
+    site.cluster.apply(claim(), workload("StatefulSet", "web:1", ""))
+    report(old)
+    site.back_up()
+    report(f"sha256:{'2' * 64}")
+    assert f"{old} on node" in site.roll_back(code=1)
+    saved.add(("web:1", old))
+    site.roll_back()
+    assert site.running() == [old]
+
+
 def test_the_next_upgrade_starts_what_was_left_stopped(site: Site) -> None:
     site.cluster.apply(claim(), workload("Deployment", "web:1"))
     site.back_up()

@@ -15,7 +15,7 @@ from skiff.backup.copy_ownership import HELM_NAMESPACE
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
-from skiff.rollback import object_plan
+from skiff.rollback import image_pins
 from skiff.storage import backup_deletion
 from tests.unit.skiff.backup.fakes import manifest, saved_volume
 
@@ -64,8 +64,8 @@ def pod(image_id: str, is_mirror: bool = False) -> SavedObject:
 def test_a_mirror_pod_does_not_choose_the_image_of_a_rollback() -> None:
     old, new = (pod(f"web@sha256:{digit * 64}") for digit in "12")
     marker, other = (pod(f"sha256:{digit * 64}", is_mirror=True) for digit in "ab")
-    assert object_plan.moved_tags([old, marker], [old, other]) == {}
-    assert object_plan.moved_tags([old, marker], [new]) == {"web:1": f"web:1@sha256:{'1' * 64}"}
+    assert image_pins.moved_tags([old, marker], [old, other]) == {}
+    assert image_pins.moved_tags([old, marker], [new]) == {"web:1": [image_pins.Report(f"web:1@sha256:{'1' * 64}", "")]}
 
 
 @pytest.mark.parametrize(

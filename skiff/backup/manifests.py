@@ -67,7 +67,10 @@ def fit(manifest: Manifest) -> tuple[Manifest, list[str]]:
     if not (left_out := fair_share.overflow(entries, MAX_VOLUME_BYTES)):
         return manifest, []
     problem = f"{fair_share.describe(left_out)} are not backed up, since one backup cannot list so many; delete some"
-    return replace(manifest, volumes=tuple(v for v in manifest.volumes if v.name not in left_out)), [problem]
+    volumes = tuple(volume for volume in manifest.volumes if volume.name not in left_out)
+    # Without a defect, retention would take them for deleted, and let their earlier backups expire.
+    nodes = tuple(replace(node, defects=(*node.defects, "lacks-volumes")) for node in manifest.nodes)
+    return replace(manifest, nodes=nodes, volumes=volumes), [problem]
 
 
 def describe_node(name: str, is_worker: bool, part: NodeBackup) -> ManifestNode:

@@ -19,6 +19,7 @@ from skiff.backup.catalog import Consistency, VolumeBackup
 from skiff.backup.node_backup import BackupRun, PartRequest
 from skiff.backup.records import Record
 from skiff.backup.restic import Restic
+from skiff.backup.retention import RetentionPolicy, expired_manifests
 from skiff.storage.protocol import StorageRequest
 from skiff.storage.relay.gateway import Gateway
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, saved_volume
@@ -93,6 +94,9 @@ def test_a_full_manifest_makes_the_backup_incomplete(node: FakeNode, monkeypatch
     [problem] = node.back_up()
     assert problem.startswith("1 volumes of namespace shop are not backed up")
     assert "wiki/pages" in [volume.claim for volume in node.backups[-1].volumes]
+    complete, incomplete = node.backups[-2:]
+    later = [replace(incomplete, id=str(cycle), cycle=cycle) for cycle in (100, 101)]
+    assert expired_manifests([complete, *later], RetentionPolicy(keep=1), complete.time) == later[:1]
 
 
 def test_the_snapshots_of_many_backups_can_be_checked() -> None:

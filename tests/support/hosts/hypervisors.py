@@ -74,5 +74,6 @@ def hypervisor() -> UserModeLinux | Qemu:
     return UserModeLinux() if accelerator == "uml" else Qemu(accelerator)
 
 
-if __name__ == "__main__":  # fills the cache outside of any test's timeout
+if __name__ == "__main__":  # fills the cache outside of any test's timeout and network namespace
     hypervisor()
+    build("sshfs")

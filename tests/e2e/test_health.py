@@ -62,7 +62,8 @@ def problems(host: Host, command: str = "status") -> dict[str, str]:
     result = host.skiff(command, "-o", "json", "--timeout=30s", check=False)
     findings = json.loads(result.stdout)["findings"]
     found = {entry["subject"]: entry["message"] for entry in findings if entry["status"] == "problem"}
-    print(host.name, command, result.returncode, found)
+    unknown = {entry["subject"]: entry["message"] for entry in findings if entry["status"] == "unknown"}
+    print(host.name, command, result.returncode, found, unknown)
     assert result.returncode == (1 if found else 0), result.stdout
     return found
 

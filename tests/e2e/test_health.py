@@ -150,7 +150,9 @@ class TestWithWorker:
         with stopped(*supervisors, worker.pids()["kubelet"], first.pids()["scheduler"]):
             assert problems(worker).keys() >= {"supervisor", "kubelet"}
             eventually(lambda: "NotReady" in kubectl(first, "get", "nodes"), "a NotReady node", 120, pause=3)
-            assert problems(first).keys() >= {"supervisor", "scheduler", "leader of scheduler", "node w1"}
+            assert problems(first).keys() >= {"supervisor", "scheduler", "node w1"}
+            # On the only control-plane node, a Lease lasts a minute, which is longer than a node's grace period.
+            eventually(lambda: "leader of scheduler" in problems(first), "an expired Lease", 60)
             for host in nodes:
                 assert "resuming it" in host.skiff("up", "--no-kubeconfig", "--no-wait").stdout
             await_health(*nodes)

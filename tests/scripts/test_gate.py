@@ -2,19 +2,22 @@
 
 import os
 import re
+import signal
 import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from tests.support.waiting import eventually
+from tools.gate import runner
 from tools.gate.__main__ import main
-from tools.gate.results import FAILED, NOT_RUN, PASSED, evaluate, format_table
+from tools.gate.results import FAILED, NOT_RUN, PASSED, Result, evaluate, format_table
 from tools.gate.schedule import next_suite
-from tools.gate.suites import LIST, Suite
+from tools.gate.suites import LIST, Suite, load_suites
 
 CASE = "<testcase/>"
 SUITES = {
@@ -142,12 +145,18 @@ def test_a_cycle_is_reported(gate: Gate) -> None:
         gate("test", "loop")
 
 
+def add_waiting_suite(name: str, on_interrupt: str = "exit") -> None:
+    """Adds a suite that creates NAME.started, waits for SIGINT, creates NAME.ended and runs `on_interrupt`."""
+    wait = "while ((SECONDS < 600)); do sleep 0.1 || true; done"
+    script = f"trap ': > {name}.ended; {on_interrupt}' INT; : > {name}.started; {wait}"
+    add_suite(name, f'covers = []\ncores = 1\ncommand = "{script}"')
+
+
 @pytest.mark.usefixtures("gate")
 @pytest.mark.parametrize("action", ["test", "verify"])
 def test_suites_overlap_and_clean_up_when_the_gate_is_terminated(action: str, pytestconfig: pytest.Config) -> None:
     for name in ("x", "y"):
-        script = f"trap ': > {name}.ended; exit' INT; : > {name}.started; for _ in $(seq 900); do sleep 0.1; done"
-        add_suite(name, f'covers = []\ncores = 1\ncommand = "{script}"')
+        add_waiting_suite(name)
     command = [sys.executable, "-m", "tools.gate", action, "x", "y", "--cores=2"]
     with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": str(pytestconfig.rootpath)}) as process:
         try:
@@ -156,3 +165,42 @@ def test_suites_overlap_and_clean_up_when_the_gate_is_terminated(action: str, py
             process.terminate()
     assert process.returncode == 130
     assert len(list(Path().glob("*.ended"))) == 2
+
+
+@pytest.mark.usefixtures("gate")
+def test_a_suite_cleans_up_when_the_gate_is_interrupted_while_it_starts_that_suite(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    add_waiting_suite("x")
+    popen = subprocess.Popen
+
+    def interrupted_popen(*args: Any, **kwargs: Any) -> Any:
+        process = popen(*args, **kwargs)
+        eventually(Path("x.started").exists)
+        signal.raise_signal(signal.SIGTERM)
+        return process
+
+    monkeypatch.setattr(subprocess, "Popen", interrupted_popen)
+    handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            runner.run_suites([load_suites()["x"]], 1, Path(), lambda *_: None)
+    finally:
+        signal.signal(signal.SIGTERM, handler)
+    assert Path("x.ended").exists()
+
+
+@pytest.mark.usefixtures("gate")
+@pytest.mark.parametrize("on_interrupt", ["exit 0", "true"], ids=["exits with 0", "goes on"])
+def test_a_suite_fails_at_its_time_limit(on_interrupt: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    add_waiting_suite("x", on_interrupt)
+    clock = SimpleNamespace(now=0.0)
+
+    def sleep(_: float) -> None:
+        eventually(Path("x.ended" if clock.now else "x.started").exists)
+        clock.now += 60 * runner.MIN_TIMEOUT_MINUTES
+
+    monkeypatch.setattr(runner, "time", SimpleNamespace(monotonic=lambda: clock.now, sleep=sleep))
+    results: list[Result] = []
+    runner.run_suites([load_suites()["x"]], 1, Path(), lambda _, result: results.append(result))
+    assert [(result.status, result.detail) for result in results] == [(FAILED, "exceeded its time limit")]

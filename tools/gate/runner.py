@@ -1,5 +1,6 @@
 """Installs the prerequisites of suites and runs them, in the clone that is the current directory."""
 
+import math
 import os
 import re
 import shutil
@@ -7,10 +8,11 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
-from tools.gate.results import NOT_RUN, Result, evaluate
+from tools.gate.results import FAILED, NOT_RUN, Result, evaluate
 from tools.gate.schedule import next_suite
 from tools.gate.suites import Suite
 
@@ -22,6 +24,8 @@ pytest() { python -m pytest -q --junitxml="$REPORTS/$RANDOM$RANDOM.xml" $GATE_FL
 #: An unattended suite is interrupted after this many times its usual duration, but not before the minimum.
 #: The minimum allows for a slow and busy host. Most hangs end much earlier, at the time limit of their test.
 TIMEOUT_FACTOR, MIN_TIMEOUT_MINUTES = 6, 180
+#: An interrupted suite has this long to remove its clusters.
+KILL_AFTER_MINUTES = 5
 POLL_SECONDS = 0.05
 
 
@@ -69,6 +73,26 @@ def _prepare(suite: Suite, environment: dict[str, str]) -> list[str]:
     ]
 
 
+@contextmanager
+def _signals_deferred() -> Iterator[None]:
+    """Delivers SIGINT, SIGTERM and SIGHUP after the block. Processes that it starts can be interrupted by SIGINT.
+
+    They would inherit a signal mask, and also that a shell's background job ignores SIGINT, but not a handler.
+    """
+    received: list[int] = []
+    handled = [signum for signum in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(signum) != signal.SIG_IGN]
+    handlers = {
+        signum: signal.signal(signum, lambda number, _: received.append(number)) for signum in (signal.SIGINT, *handled)
+    }
+    try:
+        yield
+    finally:
+        for signum, handler in handlers.items():
+            signal.signal(signum, handler)
+        for number in received:
+            signal.raise_signal(number)
+
+
 class _Run:
     """A started suite. With `log`, it runs unattended: its output goes to that file, and its time is limited."""
 
@@ -78,16 +102,18 @@ class _Run:
         shutil.rmtree(self._reports, ignore_errors=True)
         self._reports.mkdir(parents=True)
         self._started = time.monotonic()
+        self._log = log
+        self._deadline = math.inf
+        self._interrupted = False
         command = ["bash", "-c", PRELUDE + suite.command]
         if log is None:
             self.process = subprocess.Popen(command, env=_environment(suite))
             return
         print(f"{suite.name}: started, about {suite.minutes} min, output in {log}", flush=True)
-        minutes = max(MIN_TIMEOUT_MINUTES, TIMEOUT_FACTOR * suite.minutes)
+        self._deadline = self._started + 60 * max(MIN_TIMEOUT_MINUTES, TIMEOUT_FACTOR * suite.minutes)
         with log.open("wb") as output:
             self.process = subprocess.Popen(
-                # SIGINT lets the tests remove their clusters. `timeout` passes it on to its process group.
-                ["timeout", "--verbose", "--signal=INT", "--kill-after=5m", f"{minutes}m", *command],
+                command,
                 env=_environment(suite),
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -96,10 +122,36 @@ class _Run:
                 start_new_session=True,
             )
 
+    def interrupt(self) -> None:
+        """Sends SIGINT, which lets the tests remove their clusters. A second one would stop that, so it is not sent."""
+        if self._interrupted or self.process.poll() is not None:
+            return
+        self._interrupted = True
+        if self._log is None:
+            self.process.send_signal(signal.SIGINT)
+            return
+        self._deadline = time.monotonic() + 60 * KILL_AFTER_MINUTES
+        os.killpg(self.process.pid, signal.SIGINT)
+
+    def has_ended(self) -> bool:
+        """Returns whether the suite has ended. Past its deadline, interrupts it first, and later kills it."""
+        if self.process.poll() is not None:
+            return True
+        if self._log is None or time.monotonic() < self._deadline:
+            return False
+        if self._interrupted:
+            os.killpg(self.process.pid, signal.SIGKILL)
+        else:
+            self.interrupt()
+        return False
+
     def result(self) -> Result:
+        seconds = time.monotonic() - self._started
+        if self._interrupted:
+            return Result(FAILED, "exceeded its time limit", seconds=seconds)
         texts = [path.read_text() for path in self._reports.glob("*.xml")]
         expects_reports = bool(re.search(r"\bpytest\b", self.suite.command))
-        return evaluate(self.process.returncode, texts, expects_reports, time.monotonic() - self._started)
+        return evaluate(self.process.returncode, texts, expects_reports, seconds)
 
 
 def run_suites(
@@ -118,16 +170,18 @@ def run_suites(
                 if missing := _prepare(suite, _environment(suite)):
                     on_result(suite, Result(NOT_RUN, f"needs {'; '.join(missing)}"))
                 else:
-                    runs.append(_Run(suite, logs / f"{suite.name}.log" if logs else None))
+                    # A suite that has started but is not yet listed would outlive the gate.
+                    with _signals_deferred():
+                        runs.append(_Run(suite, logs / f"{suite.name}.log" if logs else None))
             elif not runs:
                 sys.exit(f"the `after` keys of these suites form a cycle: {' '.join(suite.name for suite in waiting)}")
-            elif ended := next((run for run in runs if run.process.poll() is not None), None):
+            elif ended := next((run for run in runs if run.has_ended()), None):
                 runs.remove(ended)
                 on_result(ended.suite, ended.result())
             else:
                 time.sleep(POLL_SECONDS)
     finally:
         for run in runs:
-            run.process.send_signal(signal.SIGINT)
-        for run in runs:
-            run.process.wait()
+            run.interrupt()
+        while runs := [run for run in runs if not run.has_ended()]:
+            time.sleep(POLL_SECONDS)

@@ -160,5 +160,35 @@ def test_on_another_node_it_names_the_workloads_that_wait_for_the_lost_one(
     assert "unrelated" not in output
 
 
+@pytest.mark.parametrize(
+    ("resource", "owner", "phase", "is_named"),
+    [
+        *((resource, "", "", True) for resource in ("daemonsets", "replicasets", "replicationcontrollers", "cronjobs")),
+        ("jobs", "", "", True),
+        ("jobs", "CronJob", "", True),
+        ("jobs", "", "Complete", False),
+        ("replicasets", "Deployment", "", False),
+        ("pods", "", "Pending", True),
+        ("pods", "Database", "Pending", True),
+        ("pods", "ReplicaSet", "Pending", False),
+        ("pods", "", "Succeeded", False),
+    ],
+)
+def test_any_kind_can_wait_for_the_lost_node(
+    node: FakeNode, app: Path, resource: str, owner: str, phase: str, is_named: bool
+) -> None:
+    node.add_node("b", "control-plane")
+    del node.api.objects["nodes"][0]
+    pod = {"spec": writer(app)["spec"] | {"nodeName": "", "nodeSelector": {"kubernetes.io/hostname": "a"}}}
+    workload = {"spec": {"template": pod}}
+    body: Obj = {"pods": pod, "cronjobs": {"spec": {"jobTemplate": workload}}}.get(resource, workload)
+    owners = [{"kind": owner, "controller": True}] if owner else []
+    body["metadata"] = {"name": "photos", "namespace": "shop", "ownerReferences": owners}
+    body["status"] = {"phase": phase, "conditions": [{"type": phase, "status": "True"}]}
+    node.api.add(f"/api/v1/{resource}", body)
+    output = node.skiff(f"restore --host-path=a:{app} --to=b --yes", 3 if is_named else 0)
+    assert (f"{resource}/photos" in output) == is_named
+
+
 def test_a_removed_node_is_no_target(node: FakeNode, app: Path) -> None:
     assert "with --to" in node.skiff(f"restore --host-path={app} --as=removed:{app} --yes", 1)

@@ -4,6 +4,8 @@ import json
 import re
 import shlex
 
+import pytest
+
 from apimachinery import Obj
 from skiff.testing import ClusterFactory
 from tests.support.simulated_backups import Site, claim, contents, definition, obj, serve_json, workload
@@ -56,17 +58,19 @@ def test_classes_are_created_and_permissions_only_on_request(site: Site, cluster
         assert (new.get("clusterrolebinding/other"), new.list("boats")) == (None, [])
 
 
-def test_a_workload_that_selects_a_missing_node_gets_a_command_that_moves_it(site: Site) -> None:
+@pytest.mark.parametrize("kind", ["Deployment", "DaemonSet", "Job"])
+def test_a_workload_that_selects_a_missing_node_gets_a_command_that_moves_it(site: Site, kind: str) -> None:
     hostname = "kubernetes.io/hostname"
     site.cluster.patch("node/node-1", {"metadata": {"labels": {hostname: "old"}}})
-    site.cluster.apply(workload("Deployment", "web:1", "", {"nodeSelector": {hostname: "old"}}))
+    site.cluster.apply(workload(kind, "web:1", "", {"nodeSelector": {hostname: "old"}}))
     assert site.running() == ["web:1"]
     site.back_up()
     site.delete_namespace()
     site.cluster.patch("node/node-1", {"metadata": {"labels": {hostname: "node-1"}}})
-    [command] = re.findall("`kubectl patch -n shop (.*?)`", site.restore(code=3))
-    name, _, patch = shlex.split(command)
-    site.cluster.patch(name, json.loads(patch.replace("NODE", "node-1")))
+    for command in re.findall("`kubectl patch -n shop (.*?)`", site.restore(code=3)):
+        name, _, patch = shlex.split(command)
+        site.cluster.wait_until_idle()
+        site.cluster.patch(name, json.loads(patch.replace("NODE", "node-1")))
     assert site.running() == ["web:1"]
 
 

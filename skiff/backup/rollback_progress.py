@@ -27,6 +27,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     #: What the pods said before they were stopped; see `expected_counts` and `moved_tags`.
     ready: Mapping[str, int] = {}
     images: Mapping[str, str] = {}
+    #: See `node_pins.choose`.
+    hostnames: Mapping[str, str] = {}
     #: The UIDs of the Jobs that are suspended meanwhile. Their deleted pods would otherwise count as failures.
     jobs: frozenset[str] = frozenset()
 

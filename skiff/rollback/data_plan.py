@@ -126,6 +126,17 @@ def _flaw(entry: ManifestVolume | None) -> str:
     return "is excluded from the backup" if saved.is_excluded else saved.defect and f"is marked {saved.defect}"
 
 
+def restored_elsewhere(plan: DataPlan, workload: SavedObject, node: str) -> list[str]:
+    """Returns the obstacle if a workload stays on `node`, while its directories are only restored on other nodes."""
+    used = [d for d in plan.directories if DataPlan(plan.foreign_volumes, directories=[d]).is_used_by(workload)]
+    if not used or any(entry.node == node for entry in used):
+        return []
+    return [
+        f"{workload} now selects node {node}, and would not get the restored {used[0].label}; "
+        "change its nodeSelector, or keep its newer data with --skip-volume"
+    ]
+
+
 def unstoppable_pods(plan: DataPlan, namespace: str, pods: Sequence[Obj], ready_nodes: Collection[str]) -> list[str]:
     """Names the pods, also of other namespaces, that would go on writing or could not be started again."""
     obstacles = []

@@ -31,6 +31,7 @@ from skiff.backup import (
 )
 from skiff.backup.catalog import Consistency
 from skiff.backup.host_path_restore import Content
+from skiff.backup.inventory import HOSTNAME
 from skiff.backup.namespace_copy import start_patch, stop_patch
 from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.backup.repository import Backups
@@ -38,7 +39,7 @@ from skiff.backup.restic import Restic
 from skiff.backup.restore_context import RestoreContext
 from skiff.backup.rollback_progress import Progress, describe_mismatch, progress_in
 from skiff.errors import CommandError
-from skiff.rollback import data_plan, image_pins, object_plan, objects, pod_quota
+from skiff.rollback import data_plan, image_pins, node_pins, object_plan, objects, pod_quota
 from skiff.rollback.object_plan import JOBS, Action, Step
 from skiff.rollback.pod_quota import PodQuota
 from skiff.storage import claim_restore, cluster_backup, host_directories, repository_lease
@@ -136,6 +137,7 @@ class Rollback:
             *await self._check_directories(),
             *await objects.describe_cluster_scoped(cluster, self._saved, stored),
             *map(str, steps),
+            *await self._check_node_pins(),
             *(f"run {image} instead of {tag}, which may be newer now" for tag, image in self._progress.images.items()),
             "start its pods",
         ]
@@ -156,11 +158,14 @@ class Rollback:
         pod_quota.show_jobs_as_before(live, earlier)
         running = (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body))
         moved = image_pins.moved_tags(self._context.stored_objects, live)
+        hostnames = node_pins.choose(self._saved, live, earlier.hostnames if earlier else {})
+        node_pins.pin(self._saved, hostnames)
         self._progress = Progress(
             node=own,
             target=target,
             ready=restore_outcome.expected_counts([obj for obj in live if obj.resource != "pods"]),
             images=await self._choose_images(moved, live),
+            hostnames=hostnames,
             jobs=frozenset(job.body["metadata"]["uid"] for job in running if not job.body["spec"].get("suspend")),
         )
         if earlier and earlier.target == target:
@@ -174,7 +179,7 @@ class Rollback:
                     f"begin anew, since objects have changed after the rollback that saved {earlier.saved}"
                 )
             else:
-                self._progress, moved = replace(earlier, node=own), {}
+                self._progress, moved = replace(earlier, node=own, hostnames=hostnames), {}
         elif earlier and not earlier.has_started:  # no pod has written since it saved the state
             self._progress = replace(self._progress, saved=earlier.saved, volumes=earlier.volumes, ready=earlier.ready)
         image_pins.pin(self._saved, self._progress.images)
@@ -199,6 +204,16 @@ class Rollback:
                 except (CommandError, OSError) as error:
                     self.lines.append(f"warning: the saved images of node {node.name} cannot be read: {error}")
         return image_pins.choose(moved, self._saved, live, dataclasses.replace(evidence, saved_images=saved))
+
+    async def _check_node_pins(self) -> list[str]:
+        nodes, lines = await self._cluster.nodes(), []
+        names = {field(node, "metadata.labels", {}).get(HOSTNAME): name for name, node in nodes.items()}
+        for obj in self._saved:
+            if hostname := self._progress.hostnames.get(str(obj)):
+                node = names.get(hostname) or repr(hostname)
+                lines.append(f"keep {obj} on node {node}, since it uses directories or addresses of that host")
+                self.obstacles += data_plan.restored_elsewhere(self._data, obj, node)
+        return lines
 
     async def _check_directories(self) -> list[str]:
         lines = []

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from apimachinery import Obj
+from skiff.errors import CommandError
 from skiff.storage import cluster as storage_cluster
 from tests.integration.simcluster.test_manifests_directory import Node
 from tests.support.simulated_backups import Site, claim, contents, definition, obj, serve_json, workload
@@ -271,3 +272,33 @@ def test_services_and_custom_resources(site: Site) -> None:
     site.roll_back()
     old["Boat/a"]["apiVersion"] = "example.com/v2"
     assert contents(site.objects()) == old
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "Job"])
+def test_a_workload_stays_on_the_node_that_has_its_bind_mount(site: Site, kind: str) -> None:
+    """The backup is from before Compose selected the node."""
+
+    def service(image: str, **fields: object) -> Obj:
+        container = {"name": "a", "image": image, "volumeMounts": [{"name": "files", "mountPath": "/files"}]}
+        volume = {"name": "files", "hostPath": {"path": "/srv/files"}}
+        return workload(kind, image, "", {"containers": [container], "volumes": [volume], **fields})
+
+    selector = {"kubernetes.io/hostname": "node-1"}
+    site.cluster.patch("node/node-1", {"metadata": {"labels": selector}})
+    site.cluster.apply(service("files:1"))
+    site.back_up()
+    site.cluster.delete(f"{kind.lower()}/files")
+    site.cluster.wait(f"{kind.lower()}/files", "deleted")
+    site.cluster.apply(service("files:2", nodeSelector=selector))
+    site.cluster.wait_until_idle()
+
+    def interrupt(*_: object) -> None:
+        raise CommandError("interrupted")
+
+    with pytest.MonkeyPatch.context() as patch:  # by then the Job is deleted, and not yet created again
+        patch.setattr("skiff.rollback.objects.settle", interrupt)
+        assert "interrupted" in site.roll_back("--skip-volume=node-1:/srv/files", 1)
+    output = site.roll_back("--skip-volume=node-1:/srv/files")
+    assert site.get(f"{kind.lower()}/files")["spec"]["template"]["spec"].get("nodeSelector") == selector
+    assert site.started() == {"files:1", "web:1"}
+    assert "files on node node-1" in output

@@ -61,7 +61,7 @@ def read(file: Path) -> Package:
     """Describes a package, after decompressing all of it to verify its checksums. Raises CommandError."""
     version = architecture = ""
     unpacked_size = 0
-    can_coordinate = False
+    can_coordinate = lacks_check = False
     try:
         sha256 = digest(file)
         with _open_contents(file) as (file_format, stream):
@@ -73,6 +73,8 @@ def read(file: Path) -> Package:
                         continue
                     if match["path"] == "VERSION":
                         version = content.read(200).decode(errors="replace").strip()
+                    elif match["path"] == "setup" and file_format == "tgz":  # see `check_installable`
+                        lacks_check = b"check" not in content.read(1 << 20)
                     elif re.fullmatch(r"bin/python[0-9.]+", match["path"]):
                         architecture = _ARCHITECTURES.get(int.from_bytes(content.read(20)[18:], "little"), "")
                     can_coordinate |= "/skiff/maintenance/" in match["path"]
@@ -82,8 +84,8 @@ def read(file: Path) -> Package:
         raise CommandError(f"{file} is damaged or cannot be read ({error}); download it again") from error
     if not (_VERSION.fullmatch(version) and architecture):
         raise CommandError(f"{file} is not skiff's .deb or tarball")
-    if not can_coordinate:
-        raise CommandError(f"version {version} lacks `skiff upgrade --all`; install it on each node by hand")
+    if lacks_check or not can_coordinate:
+        raise CommandError(f"version {version} is too old for `skiff upgrade --all`; install it on each node by hand")
     return Package(file_format, architecture, version, sha256, file.stat().st_size, unpacked_size)
 
 

@@ -42,7 +42,7 @@ def test_a_version_is_no_path(tmp_path: Path) -> None:
 
 
 def test_a_tarball_is_installed_by_its_own_script_unless_it_has_changed(tmp_path: Path) -> None:
-    file = tarball(tmp_path, package_contents() | {"setup": f"echo $1 > {tmp_path}/marker".encode()})
+    file = tarball(tmp_path, package_contents() | {"setup": f"[ $1 = check ] || echo $1 > {tmp_path}/marker".encode()})
     package = package_files.read(file)
     package_files.install(file, package)
     assert (tmp_path / "marker").read_text() == "install\n"
@@ -62,3 +62,13 @@ def test_a_tarball_names_missing_programs_before_it_is_installed(
     with pytest.raises(CommandError, match=r"missing on this host: .*containerd"):
         package_files.check_installable(file, package, layout.state)
     assert not any((tmp_path / "opt/skiff-cluster").iterdir())
+
+
+def test_a_version_that_cannot_take_part_is_rejected_before_any_node_gets_it(tmp_path: Path) -> None:
+    without_check = package_contents() | {"setup": b"case $1 in install | prune | remove) ;; *) exit 2 ;; esac"}
+    without_command = {name: content for name, content in without_check.items() if "maintenance" not in name}
+    for contents in (without_command, without_check):
+        with pytest.raises(CommandError, match="install it on each node by hand"):
+            package_files.read(tarball(tmp_path, contents))
+    assert package_files.read(deb(tmp_path, without_check)).version == "2"
+    assert package_files.read(tarball(tmp_path, package_contents() | {"setup": SETUP.read_bytes()})).version == "2"

@@ -25,6 +25,8 @@ SAVE_INTERVAL, UNSETTLED_SAVE_INTERVAL = 3600.0, 600.0
 ROUTINE_DELAYS = 3
 MAX_ROUTINE_STEP = 14 * 86_400.0
 MAX_STEPS = 100
+#: The running time for which `ClockHistory.skipped_seconds` includes a step.
+MEMORY = 14 * 86_400.0
 
 
 class Reading(msgspec.Struct, frozen=True):
@@ -51,32 +53,46 @@ class ClockHistory(msgspec.Struct, frozen=True):
     steps: tuple[Step, ...] = ()
     #: The running time for which there have been such steps without a break.
     unsettled: float = 0.0
+    #: The accepted steps that are younger than MEMORY, oldest first.
+    accepted: tuple[Step, ...] = ()
 
     def observe(self, reading: Reading, delay: float) -> "ClockHistory":
         """Returns the history after a new reading."""
         is_same_boot = reading.boot_id == self.last.boot_id and reading.uptime >= self.last.uptime
         running = reading.uptime - self.last.uptime if is_same_boot else reading.uptime
-        steps = [Step(step.size, step.age + running) for step in self.steps if step.age + running < delay]
+        aged = [Step(step.size, step.age + running) for step in (*self.accepted, *self.steps)]
+        steps = [step for step in aged if step.age < delay]
+        accepted = [step for step in aged if 0 < delay <= step.age < MEMORY]
         unsettled = self.unsettled + running if steps else 0.0
         size = reading.wall - self.last.wall - running
         unsaved = 0.0 if is_same_boot else SAVE_INTERVAL + UNSETTLED_SAVE_INTERVAL
         if delay and not -TOLERANCE <= size <= TOLERANCE + unsaved:
             steps.append(Step(size))
-        if len(steps) > MAX_STEPS:  # the closest two are merged, so that the oldest still gets accepted
-            index = min(range(MAX_STEPS), key=lambda i: steps[i].age - steps[i + 1].age)
-            older, newer = steps[index : index + 2]
-            steps[index : index + 2] = [Step(abs(older.size) + abs(newer.size), newer.age)]
-        return ClockHistory(reading, tuple(steps), unsettled)
+        return ClockHistory(reading, _bounded(steps), unsettled, _bounded(accepted))
 
     @property
     def accepted_time(self) -> float:
         """The wall time without the forward steps that are not accepted yet. For data that expire at a certain age."""
         return self.last.wall - sum(max(0.0, step.size) for step in self.steps)
 
+    @property
+    def skipped_seconds(self) -> float:
+        """The sum of the recent forward steps, accepted or not. For periods in which somebody has to notice a loss."""
+        return sum(max(0.0, step.size) for step in (*self.accepted, *self.steps))
+
     def expiry_wait(self, delay: float) -> float:
         """Returns the running time for which expiry by calendar still has to wait, or 0. Routine steps do not count."""
         ignored = MAX_ROUTINE_STEP if self.unsettled >= ROUTINE_DELAYS * delay else 0.0
         return max([0.0, *(delay - step.age for step in self.steps if abs(step.size) > ignored)])
+
+
+def _bounded(steps: list[Step]) -> tuple[Step, ...]:
+    """Merges the closest steps, so that the oldest still gets accepted."""
+    while len(steps) > MAX_STEPS:
+        index = min(range(MAX_STEPS), key=lambda i: steps[i].age - steps[i + 1].age)
+        older, newer = steps[index : index + 2]
+        steps[index : index + 2] = [Step(abs(older.size) + abs(newer.size), newer.age)]
+    return tuple(steps)
 
 
 def read_clocks() -> Reading:

@@ -39,6 +39,8 @@ class Circumstances:
     needed: Collection[str] = ()
     #: Why nothing may expire now.
     expiry_obstacle: str = ""
+    #: See `ClockHistory.skipped_seconds`.
+    skipped_seconds: float = 0.0
 
 
 class RepositoryWriter:
@@ -143,7 +145,8 @@ class RepositoryWriter:
             applied = self._apply_retention(manifest.schedule, schedule, state, own)
             record = replace(record, state=replace(state, retention={**state.retention, manifest.schedule: applied}))
             if may_remove := schedule.expire and self._may_expire(own, circumstances):
-                expired = retention.expired_manifests(own, applied.policy, self._clock.now())
+                now, skipped = self._clock.now(), circumstances.skipped_seconds
+                expired = retention.expired_manifests(own, applied.policy, now, skipped)
                 expired = [other for other in expired if other.id not in circumstances.needed]
         self._write(record, {other.id for other in expired})
         if may_remove:

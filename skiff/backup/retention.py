@@ -10,6 +10,7 @@ from typing import Protocol, TypeVar
 import msgspec
 from msgspec.structs import asdict, replace
 
+from component_base import clock_steps
 from contracts.backup_manifests import UNCHECKED, Manifest, ManifestVolume
 from contracts.storage_operations import ScheduleSpec
 from skiff.backup import archive, manifests
@@ -18,7 +19,8 @@ from skiff.node.config import backup_schedule
 #: How long a lower retention waits if nobody has confirmed it.
 UNCONFIRMED_SECONDS = 7 * 86_400.0
 #: How long a volume's last good backup stays after its PVC was created again with another volume.
-PREDECESSOR_SECONDS = 14 * 86_400.0
+#: Clock steps do not count, so they must be known for as long.
+PREDECESSOR_SECONDS = clock_steps.MEMORY
 
 
 class Backup(Protocol):
@@ -125,17 +127,21 @@ def _expired_only_by(
     return [backup for backup in backups if backup.id in doomed]
 
 
-def expired_manifests(backups: Sequence[Manifest], policy: RetentionPolicy, now: float) -> list[Manifest]:
+def expired_manifests(
+    backups: Sequence[Manifest], policy: RetentionPolicy, now: float, skipped_seconds: float = 0.0
+) -> list[Manifest]:
     """Returns those of one schedule's backups, ordered oldest first, that the policy does not keep.
 
     While a kept backup has a worse copy of a volume, or none, the last `keep` better copies stay too.
+    `skipped_seconds`, by which the clock has recently stepped forward, are no part of PREDECESSOR_SECONDS.
     """
     if len(backups) <= policy.keep:
         return []
     qualities = {backup.id: _qualities(backup) for backup in backups}
     defects = {backup.id: backup.defects for backup in backups}
-    required = _last_of_periods(backups, policy, now) | _last_of_predecessors(backups, qualities, now)
-    required |= _last_before_shrinking(backups, qualities, now)
+    required = _last_of_periods(backups, policy, now)
+    required |= _last_of_predecessors(backups, qualities, now - skipped_seconds)
+    required |= _last_before_shrinking(backups, qualities, now - skipped_seconds)
     kept: dict[str, int] = {}
 
     def is_needed_for(volume: str, quality: _Quality) -> bool:

@@ -28,7 +28,7 @@ from skiff.backup.repository import Repository
 from skiff.backup.repository_writer import Circumstances, RepositoryWriter
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
-from skiff.node.host.clock import expiry_wait
+from skiff.node.host.clock import expiry_wait, skipped_seconds
 from skiff.node.membership.cluster_identity import CONFIG_MAP
 from skiff.storage.cluster import RETRY_SECONDS, Cluster, Volume
 
@@ -115,6 +115,7 @@ async def circumstances(cluster: Cluster, location: str, own_run: str = "") -> C
         busy_nodes={name for other in others for name in other.status.lateNodes},
         needed=rollback_progress.targets(await cluster.items("/api/v1/resourcequotas")),
         expiry_obstacle="this cluster is a suspended copy" if await is_suspended(cluster) else obstacle,
+        skipped_seconds=await asyncio.to_thread(skipped_seconds, cluster.layout.state),
     )
 
 

@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.clock_steps import DEFAULT_DELAY, UNSETTLED_SAVE_INTERVAL, ClockMonitor
+from component_base.clock_steps import DEFAULT_DELAY, UNSETTLED_SAVE_INTERVAL, ClockHistory, ClockMonitor
 from component_base.durations import parse_duration
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
@@ -15,10 +15,22 @@ def expiry_wait(state_dir: Path) -> float:
 
     Call it after reading the time by which things expire. Raises CommandError if there is no node.
     """
+    history, delay = _observe(state_dir)
+    return history.expiry_wait(delay)
+
+
+def skipped_seconds(state_dir: Path) -> float:
+    """Returns this node's `ClockHistory.skipped_seconds`. Raises CommandError if there is no node."""
+    history, _ = _observe(state_dir)
+    return history.skipped_seconds
+
+
+def _observe(state_dir: Path) -> tuple[ClockHistory, float]:
+    """Returns the history up to now, and the node's delay."""
     layout = Layout.of(state_dir)
     configured = settings.require(layout).clock_step_delay
     delay = parse_duration(configured) if configured else DEFAULT_DELAY
-    return ClockMonitor(layout.clock_history, delay).observe().expiry_wait(delay)
+    return ClockMonitor(layout.clock_history, delay).observe(), delay
 
 
 async def record_running_time(layout: Layout, clock: Clock) -> None:

@@ -63,6 +63,25 @@ def test_a_host_that_is_off_every_night_expires_data_but_notices_a_wrong_year(
     assert machine.step(YEAR, reboot=True).expiry_wait(DAY) == DAY
 
 
+def test_forward_steps_are_known_for_two_weeks_of_running_time_each(machine: Machine) -> None:
+    machine.step(YEAR)
+    machine.run(5 * DAY)
+    machine.step(-HOUR)
+    machine.step(30 * DAY, reboot=True)
+    assert [machine.run(days * DAY).skipped_seconds for days in (8, 1, 5)] == [YEAR + 30 * DAY, 30 * DAY, 0]
+
+
+def test_without_a_delay_no_time_is_skipped(machine: Machine) -> None:
+    assert machine.step(YEAR).observe(machine.read(), 0).skipped_seconds == 0
+
+
+def test_the_accepted_steps_are_bounded() -> None:
+    history = ClockHistory(Reading("", 0, 0))
+    for count in range(1, 3 * MAX_STEPS):
+        history = history.observe(Reading("", count * 60, count * (60 + HOUR)), 60)
+    assert (len(history.accepted), history.skipped_seconds) == (MAX_STEPS, count * HOUR)
+
+
 def test_a_steady_clock_is_saved_hourly(machine: Machine) -> None:
     versions = set()
     for _ in range(180):

@@ -121,6 +121,7 @@ class LocalCluster:
         monkeypatch.setattr(inventory, "call_api", lambda _config, _layout, request: asyncio.run(request(self.api)))
         monkeypatch.setattr(Cluster, "agent", lambda _, name, *__: self._agent(name))
         monkeypatch.setattr(repository_lease, "expiry_wait", lambda _: 0)
+        monkeypatch.setattr(repository_lease, "skipped_seconds", lambda _: 0)
         for command in ("backup", "repository_options"):
             monkeypatch.setattr(f"skiff.commands.{command}.launch", Mock(supervisor_pid=lambda _: 1))
 

@@ -1,9 +1,14 @@
 """The backups of a replaced node do not displace the last one with the files of its host directory."""
 
+import shutil
+from functools import partial
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
+from component_base.clock import SystemClock
+from component_base.clock_steps import ClockMonitor
 from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath
 from skiff.backup import host_paths, namespace_phases
@@ -11,7 +16,10 @@ from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.backup.restore_context import RestoreOptions
 from skiff.backup.retention import PREDECESSOR_SECONDS, RetentionPolicy, expired_manifests
 from skiff.errors import CommandError
-from tests.unit.skiff.backup.fakes import manifest, saved_volume
+from skiff.node.host import clock
+from skiff.storage import repository_lease
+from tests.unit.component_base.test_clock_steps import Machine
+from tests.unit.skiff.backup.fakes import FakeNode, manifest, saved_volume
 
 DAY = 86_400
 
@@ -86,3 +94,36 @@ def test_a_namespace_does_not_start_on_an_emptied_directory(way_out: str, monkey
         skip_volumes=["a:/srv/photos"] if way_out == "skip" else [],
     )
     namespace_phases._check_other_storage(context)
+
+
+def test_a_step_of_the_clock_is_not_part_of_the_two_weeks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def back_up_after(running: int, step: int = 0) -> bool:
+        """Returns whether the first backup is still there."""
+        machine.uptime, machine.wall = machine.uptime + running, machine.wall + running + step
+        node.back_up()
+        return first in [backup.id for backup in node.backups]
+
+    node, machine = FakeNode(tmp_path, monkeypatch), Machine(tmp_path)
+    monkeypatch.setattr(SystemClock, "now", lambda _: machine.wall)
+    monkeypatch.setattr(clock, "ClockMonitor", partial(ClockMonitor, read=machine.read))
+    monkeypatch.setattr(repository_lease, "expiry_wait", clock.expiry_wait)
+    monkeypatch.setattr(repository_lease, "skipped_seconds", clock.skipped_seconds)
+    node.set_schedule(keep=1)
+    node.back_up()
+    first = node.backups[0].id
+    del node.volumes[0]
+    shutil.rmtree(node.file("pvc-1").parent)
+    node.add_volume("pvc-4", "shop/data", "a")
+    assert back_up_after(60)
+    assert back_up_after(60, step=30 * DAY)
+    assert back_up_after(2 * DAY)
+    assert back_up_after(11 * DAY)
+    assert not back_up_after(2 * DAY)
+
+
+@pytest.mark.parametrize(("step", "expected"), [(30, [1]), (10, [1, 2, 3])])
+def test_a_directory_is_protected_across_a_step_of_the_clock(step: int, expected: list[int]) -> None:
+    backups = [manifest(n, photos(size), time=n * DAY) for n, size in enumerate([900, 900, 4], 1)]
+    backups.append(manifest(4, photos(4), time=35 * DAY))
+    expired = expired_manifests(backups, RetentionPolicy(keep=1), 35 * DAY, step * DAY)
+    assert [backup.sequence for backup in expired] == expected

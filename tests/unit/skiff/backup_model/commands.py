@@ -75,6 +75,7 @@ def isolate(patches: pytest.MonkeyPatch, storage: Storage, time: Time) -> None:
         (credentials, "repositories", lambda _: {str(access): access for access in REPOSITORIES.values()}),
         (repository_lease, "hold", lambda cluster, writer, work: work()),
         (repository_lease, "expiry_wait", lambda _: time.history.expiry_wait(DEFAULT_DELAY)),
+        (repository_lease, "skipped_seconds", lambda _: time.history.skipped_seconds),
         (cluster_backup, "secrets", SimpleNamespace(token_hex=storage.new_id)),
         (transfer, "SystemClock", lambda: time),
         (transfer, "start", SimulatedCluster.transfer),

@@ -200,7 +200,7 @@ def test_ten_faults_are_sent_once_and_resolve(site: Site, tmp_path: Path, subtes
             why = first.run(sys.executable, "-m", "skiff.ctl", "why", "-A", check=False).stdout
             print(status, why, flush=True)
             assert [title for title in FAULTS if title.removesuffix(" on node n1") not in status] == []
-            assert [title for title in FAULTS if title not in why] == []
+            assert [title for title in FAULTS if title not in why.lower()] == []  # a title may begin a line
         with subtests.test("API"):
             assert len(re.findall('skiff_problem.*state="firing"', site.kubectl("get --raw /metrics"))) == len(FAULTS)
             path = f'{{.items[*].status.conditions[?(@.type=="{NODE_CONDITION}")].status}}'

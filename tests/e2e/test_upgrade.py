@@ -146,6 +146,8 @@ def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore
     earlier.skiff("upgrade", timeout=600)
     spec = kubectl.json("get", "clusterbackupschedule/default")["spec"]
     assert (spec["repository"], spec["intervalSeconds"], spec["keep"]) == (str(repository), 6 * 3600, 3)
-    eventually(lambda: kubectl.json("get", "backupmanifests")["items"], "the next backup", seconds=300, pause=3)
+    # The earlier version's backup counts for the schedule, so the next one is only due in six hours.
+    earlier.skiff("backup", "schedule", "run", timeout=300)
+    assert len(kubectl.json("get", "backupmanifests")["items"]) == 1
     earlier.skiff("restore", "--pvc=default/data-app-0", f"--snapshot={snapshot}", "--overwrite-volumes")
     assert shell(earlier, "cat /data/file") == "saved"

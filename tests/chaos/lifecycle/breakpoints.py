@@ -38,6 +38,9 @@ class Breakpoint:
     def __init__(self, phase: str) -> None:
         self._wanted = phase
         self._round = "copy"
+        #: What agents have been sent in this round.
+        self._sent_bytes = 0
+        self._is_sealed = False
         #: How many records were written in the phase Switching, once that has begun.
         self._switched: int | None = None
 
@@ -45,7 +48,9 @@ class Breakpoint:
         self._before(Agent, "send", self._on_send)
         self._before(GroupCopy, "finish_stopped", self._on_final_round)
         self._before(GroupCopy, "finish_running", self._on_final_round)
-        self._before(VolumeLocks, "set", lambda _, **fields: "prepared" if "replica" in fields else None)
+        self._before(GroupCopy, "seal", self._on_seal)
+        # A replication never switches. It records its replica instead.
+        self._before(VolumeLocks, "update", lambda *_: "prepared" if self._is_sealed else None)
         self._before(ClaimedOperation, "write", self._on_status)
         self._before(Cluster, "update", self._on_record)
         self._before(transfer, "_complete", lambda *_: "switched")
@@ -61,15 +66,20 @@ class Breakpoint:
 
         setattr(owner, name, wrapper)
 
-    def _on_send(self, agent: Agent, message: object) -> str | None:
-        peer = agent.peer
-        is_midway = isinstance(message, Data) and isinstance(peer, Agent) and peer.relayed_bytes > STREAM_BYTES
+    def _on_send(self, _: Agent, message: object) -> str | None:
+        if not isinstance(message, Data):
+            return None
+        is_midway = self._sent_bytes > STREAM_BYTES
+        self._sent_bytes += len(message.content)
         return self._round if is_midway else None
 
     def _on_final_round(self, _: GroupCopy) -> None:
-        self._round = "final"
+        self._round, self._sent_bytes = "final", 0
         if self._wanted == self._round:
             time.sleep(CHURN_SECONDS)
+
+    def _on_seal(self, *_: object) -> None:
+        self._is_sealed = True
 
     def _on_status(self, _: object, **changes: object) -> str | None:
         if changes.get("phase") != Phase.SWITCHING:

@@ -213,7 +213,7 @@ class StorageScenario(Scenario):
         self._back_up_cluster(node)
 
     def rehearse(self, node: Node) -> None:
-        """Neither `--verify` nor a restored copy whose backup is due may change the repository."""
+        """Neither a verification nor a restored copy whose backup is due may change the repository."""
         self._back_up_cluster(node)
         before = self._repository_files()
         self._succeed(node, "backup", "verify")
@@ -290,11 +290,10 @@ class StorageScenario(Scenario):
     def _back_up_cluster(self, node: Node) -> float:
         """Returns a time before which the backup has all writes."""
         started = ledger.now()
-        flags = (
-            ("schedule", "run") if self._is_scheduled else ("schedule", "set", *SHARED_REPOSITORY, "--keep=2", "--yes")
-        )
-        self._succeed(node, "backup", *flags)
-        self._is_scheduled = True
+        if not self._is_scheduled:  # this makes no backup if the repository has one
+            self._succeed(node, "backup", "schedule", "set", *SHARED_REPOSITORY, "--keep=2", "--yes")
+            self._is_scheduled = True
+        self._succeed(node, "backup", "schedule", "run")
         self._wait("the backup to end", self._unfinished)
         return started
 

@@ -126,8 +126,10 @@ def test_a_migration_moves_the_standard_volume_and_leaves_the_shared_one(site: S
 def test_backups_say_that_they_do_not_cover_the_volume(site: Site, app: Application) -> None:
     app.start("web", site.b)
     site.a.write("/var/lib/password", "correct horse\n", "0600")
-    repository = f"--repository={ceph.MOUNT_POINT}/backups", "--password-file=/var/lib/password"
-    warning = f"PVC {app.name}/shared is not backed up"
+    # A schedule backs up at once only to a repository that has none of its backups.
+    repository = f"--repository={ceph.MOUNT_POINT}/backups-{app.name}", "--password-file=/var/lib/password"
+    claim, is_local = f"PVC {app.name}/shared", "local" in site.topology.kubectl.json("get", "pv", app.name)["spec"]
+    warning = f"b:{app.directory} ({claim}) is not backed up" if is_local else f"{claim} is not backed up"
     for flags, expected in (
         (("create", f"/var/lib/{app.name}.tar"), "does not include volume data"),
         (("create", *repository), warning),

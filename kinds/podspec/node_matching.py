@@ -5,7 +5,7 @@ Used by the scheduler, the controllers for DaemonSets and taint eviction, and th
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from msgspec import Struct, field
+from msgspec import Struct, convert, field
 
 from apimachinery import Obj
 from apimachinery.integers import parse_int64
@@ -100,6 +100,14 @@ def node_matches(
     if any(labels.get(key) != value for key, value in node_selector.items()):
         return False
     return required is None or any(term_matches(term, node_name, labels) for term in required)
+
+
+def spec_selects(spec: Obj, node_name: str, labels: Mapping[str, str]) -> bool:
+    """Checks a node against the nodeName, nodeSelector and required node affinity of a pod spec."""
+    required = spec.get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution")
+    terms = convert(required, NodeSelector).nodeSelectorTerms if required else None
+    has_name = (spec.get("nodeName") or node_name) == node_name
+    return has_name and node_matches(spec.get("nodeSelector") or {}, terms, node_name, labels)
 
 
 def tolerates(toleration: Toleration, taint: Taint) -> bool:

@@ -243,6 +243,7 @@ async def _describe_pinned_workloads(context: RestoreContext, client: RestClient
     names = {(saved.resource.partition(".")[0], saved.name) for saved in worked}
     namespace = next((saved.namespace for saved in worked if saved.pod_spec), "")
     found = await pinned_workloads.without_node(client, namespace) if namespace else []
+    found = [each for each in found if each.hostname]  # a restored operator may still add other labels to nodes
     destination = context.options.destination or settings.require(context.layout).node_name
     if found and not await client.find(f"/api/v1/nodes/{path_segment(destination)}"):  # this one may run no pods
         destination = "NODE"

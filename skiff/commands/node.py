@@ -146,7 +146,7 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
                 claim = str(ClaimRecord.from_pv(volume))
                 click.echo(f"warning: the pods of PVC {claim} stay Pending; {how_to_rescue(claim, name, False)}")
         for workload in await pinned_workloads.without_node(client):
-            if workload.hostname == name:
+            if workload.hostname == name or (node_object and workload.selects(node_object)):
                 click.echo(f"warning: {workload.describe('NODE')}")
         click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
         if unconfirmed:

@@ -162,11 +162,14 @@ class DirectoryRestore:
 
     async def _describe_pinned_workloads(self, api: Cluster) -> list[str]:
         """Names the users of the directories that wait for the lost node."""
-        if is_ready((await api.nodes()).get(self.source)):
+        source = (await api.nodes()).get(self.source)
+        if is_ready(source):
             return []
         directories = [host_paths.Directory(request.target, request.saved.excluded) for request in self.requests]
         problems = []
         for workload in await pinned_workloads.without_node(api.client, lost=self.source):
+            if source and not workload.selects(source):  # the labels of a removed node are unknown
+                continue
             mounts = coverage.mounts(workload.namespace, workload.pod_spec, {})
             if any(directory.is_needed_by(mount) for mount in mounts for directory in directories):
                 problems.append(workload.describe(self.requests[0].target.node))

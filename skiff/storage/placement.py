@@ -10,7 +10,7 @@ from contracts import class_aliases, sized_volumes, volume_groups
 from contracts.sized_volumes import PoolReport
 from contracts.volume_records import REPORTS_ANNOTATION
 from contracts.volumes import CLASSES, VOLUMES, PersistentVolume, StorageClass
-from kinds.podspec.node_matching import NodeSelector, node_matches
+from kinds.podspec.node_matching import NodeSelector, node_matches, spec_selects
 from kubeclient.drain import is_finished
 from kubeclient.paths import path_segment
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
@@ -92,8 +92,9 @@ class Placement:
             return reason
         if self.pinned - {name}:
             return f"the template of a pod has `nodeName: {min(self.pinned - {name})}`"
+        # What else the scheduler checks may differ once there is a pod.
         for workload, spec in self.idle_templates.items():
-            if name != self.group[0].node and not _selects(spec, name, self.nodes[name]["metadata"]["labels"]):
+            if name != self.group[0].node and not spec_selects(spec, name, self.nodes[name]["metadata"]["labels"]):
                 return f"the nodeName, nodeSelector or node affinity in the pod template of {workload} excludes it"
         claims = {claim for pod in self.moving for claim in inventory.pod_pvc_keys(pod)}
         for volume in self.all_volumes:
@@ -148,13 +149,6 @@ class Placement:
 
 def _pool_bytes(volumes: Sequence[Volume]) -> int:
     return sum(volume.claim.capacity + sized_volumes.LOG_BYTES for volume in volumes if volume.claim.is_sized)
-
-
-def _selects(spec: Obj, node: str, labels: Mapping[str, str]) -> bool:
-    """Returns whether a pod spec allows a node. What else the scheduler checks may differ once there is a pod."""
-    required = spec.get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution")
-    terms = msgspec.convert(required, NodeSelector).nodeSelectorTerms if required else None
-    return (spec.get("nodeName") or node) == node and node_matches(spec.get("nodeSelector") or {}, terms, node, labels)
 
 
 async def _template_node(cluster: Cluster, pod: Obj) -> str:

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import re
 import shutil
 import struct
 from collections.abc import Sequence
@@ -148,7 +149,7 @@ def test_on_another_node_it_names_the_workloads_that_wait_for_the_lost_one(
 ) -> None:
     node.add_node("b", "control-plane")
     for name, path in (("photos", app / "db"), ("unrelated", app.with_name("other"))):
-        spec = writer(path)["spec"] | {"nodeSelector": {"kubernetes.io/hostname": "a"}}
+        spec = writer(path)["spec"] | {"nodeName": "", "nodeSelector": {"kubernetes.io/hostname": "a"}}
         body = {"metadata": {"name": name, "namespace": "shop"}, "spec": {"template": {"spec": spec}}}
         node.api.add("/apis/apps/v1/deployments", body)
     node.api.objects["nodes"][0]["status"]["conditions"][0]["status"] = str(state == "Ready")
@@ -188,6 +189,42 @@ def test_any_kind_can_wait_for_the_lost_node(
     node.api.add(f"/api/v1/{resource}", body)
     output = node.skiff(f"restore --host-path=a:{app} --to=b --yes", 3 if is_named else 0)
     assert (f"{resource}/photos" in output) == is_named
+
+
+def _affinity(part: str, key: str, *values: str) -> Obj:
+    required = {"nodeSelectorTerms": [{part: [{"key": key, "operator": "In", "values": list(values)}]}]}
+    return {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}
+
+
+def test_any_way_of_selecting_the_lost_node_is_named(node: FakeNode, app: Path) -> None:
+    hostname = "kubernetes.io/hostname"
+    selections = {
+        "name": {"nodeName": "a"},
+        "both": {"nodeName": "a", "nodeSelector": {hostname: "a"}},
+        "label": {"nodeSelector": {"disk": "large"}},
+        "label-and-hostname": {"nodeSelector": {"disk": "large", hostname: "a"}},
+        "affinity": _affinity("matchExpressions", hostname, "a"),
+        "field": _affinity("matchFields", "metadata.name", "a"),
+        "either-node": _affinity("matchExpressions", hostname, "a", "b"),
+        "any-node": {},
+        "never-ran": {"nodeSelector": {"gpu": "yes"}},
+    }
+    node.add_node("b", "control-plane")
+    lost = node.api.objects["nodes"][0]
+    lost["metadata"]["labels"]["disk"], lost["status"]["conditions"][0]["status"] = "large", "Unknown"
+    for name, selection in selections.items():
+        template = {"spec": writer(app)["spec"] | {"nodeName": ""} | selection}
+        metadata = {"name": name, "namespace": "shop"}
+        node.api.add("/apis/apps/v1/deployments", {"metadata": metadata, "spec": {"template": template}})
+    bound = writer(app)  # its operator replaces it, and has not asked for that node
+    bound["metadata"]["ownerReferences"] = [{"kind": "Database", "controller": True}]
+    node.api.add("/api/v1/pods", bound)
+    output = node.skiff(f"restore --host-path=a:{app} --to=b --yes", 3)
+    named = dict(re.findall(r"/(\S+) in namespace shop cannot run(.*)", output))
+    assert '{"nodeName":"b"}' in named.pop("name")
+    assert '{"nodeName":"b","nodeSelector":{"kubernetes.io/hostname":"b"}}' in named.pop("both")
+    assert set(named) == {"label", "label-and-hostname", "affinity", "field"}
+    assert not any("kubectl patch" in text for text in named.values()), "no patch of the hostname would move these"
 
 
 def test_a_removed_node_is_no_target(node: FakeNode, app: Path) -> None:

@@ -146,8 +146,11 @@ def test_an_unconfirmed_revocation_is_an_error_but_does_not_keep_the_node(
     assert "the revocation is recorded, but" in result.output
 
 
-def test_a_workload_that_selects_the_removed_node_is_named(api: httpx.Client, layout: Layout, namespace: str) -> None:
-    labels = {"kubernetes.io/hostname": "selected"}
+@pytest.mark.parametrize(("label", "advice"), [("kubernetes.io/hostname", "kubectl patch"), ("disk", "its labels")])
+def test_a_workload_that_selects_the_removed_node_is_named(
+    api: httpx.Client, layout: Layout, namespace: str, label: str, advice: str
+) -> None:
+    labels = {label: "selected"}
     api.post("/api/v1/nodes", json={"metadata": {"name": "selected", "labels": labels}}).raise_for_status()
     pod = {
         "metadata": {"labels": labels},
@@ -155,7 +158,9 @@ def test_a_workload_that_selects_the_removed_node_is_named(api: httpx.Client, la
     }
     body = {"metadata": {"name": "web"}, "spec": {"selector": {"matchLabels": labels}, "template": pod}}
     api.post(f"/apis/apps/v1/namespaces/{namespace}/deployments", json=body).raise_for_status()
-    assert f"kubectl patch -n {namespace} deployments/web" in skiff(layout, "node", "remove", "selected")
+    [warning] = [line for line in skiff(layout, "node", "remove", "selected").splitlines() if namespace in line]
+    assert "deployments/web" in warning
+    assert advice in warning
 
 
 def test_a_stopped_apiserver_need_not_confirm(layout: Layout) -> None:

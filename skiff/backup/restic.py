@@ -3,14 +3,13 @@
 import hashlib
 import os
 import re
-import secrets
 import shutil
 import signal
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property, partial
@@ -22,11 +21,11 @@ import orjson
 
 from component_base import subprocesses, xattrs
 from component_base.durability import make_directories, sync_directory, write_private
-from component_base.file_locks import file_lock
 from component_base.logs import escape_control_chars
 from component_base.safe_paths import open_beneath, remove_tree
 from skiff.backup import pipes, restic_output, storage_variables, worker_passwords
 from skiff.backup.disk_reserve import DiskReserve, NoSpaceError
+from skiff.backup.restic_locks import LockOwner
 from skiff.backup.restic_output import Damage
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
@@ -38,7 +37,6 @@ _NEEDS_HOST_FILES = ("sftp:", "rclone:", "azure:", "gs:", "rest:http+unix:")
 #: Environment variables that name files or directories with credentials and CA certificates.
 _FILE_VARIABLE = re.compile(r"(AWS|MINIO)_\w+_FILE|SSL_CERT_(FILE|DIR)|RESTIC_(CACERT|TLS_CLIENT_CERT)")
 _NO_DATA = Confinement()
-_HOSTNAME_FILE = "lock-hostname"
 PROGRESS_SECONDS = 5.0
 SPACE_CHECK_SECONDS = 0.1
 #: restic itself retries an unreachable server for up to 15 minutes.
@@ -185,6 +183,7 @@ class Restic:
         self._may_rebuild_index = may_rebuild_index
         self._reserve = reserve
         self.cache = cache.resolve() if cache else None
+        self.lock_owner = LockOwner(self.cache)
         self._directory = access.directory()
         overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
         self._environment = {
@@ -298,16 +297,9 @@ class Restic:
 
     def remove_stale_locks(self) -> None:
         """Does nothing while another restic runs with this cache, since its lock would look stale too."""
-        with self._use_hostname(shared=False) as is_alone:
+        with self.lock_owner.use_hostname(shared=False) as is_alone:
             if is_alone:  # with another PID, restic sees that the PID in our own old locks is unused
                 self._run_once(["unlock"], Confinement(pid=_NO_DATA.pid + 1), CONNECT_SECONDS)
-
-    def _use_hostname(self, shared: bool) -> AbstractContextManager[bool]:
-        """Locks the name of `_lock_hostname`. Only a shared lock waits."""
-        if self.cache is None:
-            return nullcontext(True)
-        self._lock_hostname()
-        return file_lock(self.cache / _HOSTNAME_FILE, shared=shared, wait=shared)
 
     def ctimes(self, snapshot: str) -> dict[str, int]:
         """Returns the ctime in microseconds of everything in a snapshot, by `restic_output.listed_name`."""
@@ -492,7 +484,7 @@ class Restic:
         A failure whose message matches the pattern `tolerate` is returned. One that matches `abort_on` ends restic.
         """
         for attempt in range(LOCK_ATTEMPTS):
-            with nullcontext() if "--no-lock" in arguments else self._use_hostname(shared=True):
+            with nullcontext() if "--no-lock" in arguments else self.lock_owner.use_hostname(shared=True):
                 result = self._run_once(arguments, data, timeout, abort_on, stdout)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
                 return result
@@ -517,24 +509,8 @@ class Restic:
             readable=[] if self._directory else self._credential_files,
             network=not self._directory,
             host_files=self.access.location.startswith(_NEEDS_HOST_FILES),
-            hostname=self._lock_hostname(),
+            hostname=self.lock_owner.hostname(),
         )
-
-    def _lock_hostname(self) -> str:
-        """Returns the host name for restic's locks, which is unique to the cache directory. Creates that directory.
-
-        restic takes a lock for stale if it has its own host name and an unused PID. From a PID namespace, every process
-        of the host looks dead. With this name, only our own earlier locks are judged so; others expire by age.
-        """
-        name = f"skiff-{secrets.token_hex(8)}"
-        if self.cache is None:
-            return name
-        file = self.cache / _HOSTNAME_FILE
-        if not file.exists():
-            make_directories(self.cache.parent, 0o700)
-            make_directories(self.cache, 0o700)
-            write_private(file, name.encode())
-        return file.read_text()
 
     def _run_once(
         self,

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -15,6 +16,7 @@ from unittest.mock import AsyncMock, Mock
 import httpx
 import pytest
 
+from apimachinery import timestamps
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.storage.agent import relay_server
 from skiff.storage.protocol import StorageRequest
@@ -197,6 +199,26 @@ def test_the_lock_of_a_running_restic_with_the_same_cache_is_not_stale(storage: 
         output.read()
     [(path, content)] = locks.items()
     path.write_bytes(content)  # as if it had been killed
+    coordinator.remove_stale_locks()
+    assert not path.exists()
+
+
+@pytest.mark.parametrize("clock_offset", [-86_400, 0, 86_400])
+def test_a_nodes_lock_holds_exactly_as_long_as_its_coordinator_lives(
+    storage: Path, tmp_path: Path, clock_offset: int
+) -> None:
+    coordinator = open_restic(storage, tmp_path / "cache")
+    key = RepositoryKey(coordinator.key())
+    lock = {"time": timestamps.format(time.time() + clock_offset), "hostname": "worker", "pid": 2}
+    with open_gateway(coordinator, TAG) as gateway:
+        assert post(gateway, "locks", key.encrypt(json.dumps(lock).encode(), os.urandom(16))) == 200
+        for restic in (coordinator, open_restic(storage)):
+            restic.remove_stale_locks()
+        prune = "restic", "--no-cache", f"--repo={storage}", "prune"
+        result = subprocess.run(prune, env={**os.environ, "RESTIC_PASSWORD": PASSWORD}, capture_output=True)
+        assert b"already locked" in result.stderr
+        [(path, content)] = files_of(storage / "locks").items()
+    path.write_bytes(content)  # as if the coordinator had been killed
     coordinator.remove_stale_locks()
     assert not path.exists()
 

@@ -14,12 +14,13 @@ import threading
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
 
 from component_base import subprocesses
 from skiff.backup.catalog import MAX_SNAPSHOTS
 from skiff.backup.restic import Restic
+from skiff.backup.restic_locks import LockOwner
 from skiff.storage.protocol import StorageRequest
 from skiff.storage.relay import backends, restic_format
 from skiff.storage.relay.backends import Backend
@@ -40,15 +41,19 @@ class Gateway:
     `blobs` has the lines of `restic list blobs`. Each new snapshot must have `tag`; without one, nothing may be added.
     """
 
-    def __init__(self, backend: Backend, key: RepositoryKey, blobs: Iterable[str], tag: str) -> None:
+    def __init__(
+        self, backend: Backend, key: RepositoryKey, blobs: Iterable[str], tag: str, lock_owner: LockOwner
+    ) -> None:
         self._backend = backend
+        self._lock_owner = lock_owner
         self._key = key
         # Eight bytes for each of millions. Python's hash has a random key, so a tenant cannot plant a collision.
         self._known_blobs = array("q", sorted(hash(line.strip()) for line in blobs))
         self._tag = tag
         self._mutex = threading.Lock()
         self._unindexed: dict[str, list[Blob]] = {}
-        self._locks: set[str] = set()
+        #: By the node's name for a lock, what removes the one that is stored in its place.
+        self._locks: dict[str, ExitStack] = {}
         self._packs: set[str] = set()
         self._snapshots: set[str] = set()
         self._snapshot_bytes = 0
@@ -72,9 +77,9 @@ class Gateway:
                     return HTTPStatus.OK, str(self._backend.size(kind, name or "config")).encode()
                 case "POST" if name and self._tag:
                     self._add(kind, name, body)
-                case "DELETE" if kind == "locks" and name in self._locks:
-                    self._backend.remove_lock(name)
-                    self._locks.discard(name)
+                case "DELETE" if kind == "locks" and (lock := self._locks.pop(name, None)):
+                    with suppress(OSError):  # it is stale from now on, so the next prune removes it
+                        lock.close()
                 case _:
                     return HTTPStatus.FORBIDDEN, b""
         except (ValueError, RecursionError, FileExistsError) as error:
@@ -91,9 +96,9 @@ class Gateway:
         """Indexes the packs of an interrupted backup, so that the next one continues it, and removes its locks."""
         with suppress(OSError):
             self._write_index()
-        for name in list(self._locks):
+        for lock in self._locks.values():
             with suppress(OSError):
-                self._backend.remove_lock(name)
+                lock.close()
 
     def _add(self, kind: str, name: str, content: bytes) -> None:
         if hashlib.sha256(content).hexdigest() != name:
@@ -111,10 +116,21 @@ class Gateway:
             self._snapshots.add(name)
         elif kind == "locks" and len(self._locks) < MAX_LOCKS and len(content) < MAX_SNAPSHOT_BYTES:
             _decompress(self._key.decrypt(content))
-            self._backend.create(kind, name, content)
-            self._locks.add(name)
+            self._add_lock(name)
         else:
             raise ValueError("a backup does not need it")
+
+    def _add_lock(self, name: str) -> None:
+        """Stores a lock of the coordinator instead of the node's.
+
+        After a crash of the coordinator, the node's would block a prune until half an hour after the time that it says.
+        """
+        with ExitStack() as lock:
+            stored = self._store("locks", lock.enter_context(self._lock_owner.new_lock()))
+            lock.callback(self._backend.remove_lock, stored)
+            with self._mutex:
+                if name not in self._locks:  # a repeated request may have been faster
+                    self._locks[name] = lock.pop_all()
 
     def _add_pack(self, name: str, content: bytes) -> None:
         blobs = restic_format.pack_blobs(self._key, content)
@@ -134,10 +150,15 @@ class Gateway:
     def _write_index(self) -> None:
         with self._mutex:
             if self._unindexed:
-                plaintext = restic_format.encode_index(self._unindexed)
-                content = self._key.encrypt(plaintext, os.urandom(restic_format.NONCE_BYTES))
-                self._backend.create("index", hashlib.sha256(content).hexdigest(), content)
+                self._store("index", restic_format.encode_index(self._unindexed))
                 self._unindexed.clear()
+
+    def _store(self, kind: str, plaintext: bytes) -> str:
+        """Encrypts and adds a file of the gateway's own. Returns its name."""
+        content = self._key.encrypt(plaintext, os.urandom(restic_format.NONCE_BYTES))
+        name = hashlib.sha256(content).hexdigest()
+        self._backend.create(kind, name, content)
+        return name
 
     def _check_snapshot(self, content: bytes) -> None:
         """With the tag of this backup, a snapshot cannot pass for one from before there were manifests."""
@@ -174,7 +195,7 @@ def open_gateway(restic: Restic, tag: str) -> Iterator[Gateway]:
     with backends.connect(restic.access) as backend:
         if tag and backend.list("locks"):
             restic.remove_stale_locks()
-        gateway = Gateway(backend, RepositoryKey(restic.key()), restic.blobs() if tag else (), tag)
+        gateway = Gateway(backend, RepositoryKey(restic.key()), restic.blobs() if tag else (), tag, restic.lock_owner)
         try:
             yield gateway
         finally:

@@ -50,7 +50,7 @@ def test_the_relay_accepts_the_last_snapshot(node: FakeNode, monkeypatch: pytest
 
     snapshot = {"time": "2026-01-01T00:00:00Z", "tree": "d" * 64, "tags": node.restic.listing[-1]["tags"]}
     content = json.dumps(snapshot).encode()
-    gateway = Gateway(Mock(), Mock(decrypt=bytes), (), catalog.NODE_TAG)
+    gateway = Gateway(Mock(), Mock(decrypt=bytes), (), catalog.NODE_TAG, Mock())
     request = StorageRequest(0, "POST", f"/snapshots/{hashlib.sha256(content).hexdigest()}")
     assert gateway.handle(request, content)[0] == HTTPStatus.OK, gateway.error
     [listed] = node.parts

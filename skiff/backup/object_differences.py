@@ -8,11 +8,12 @@ from apimachinery import Obj
 from component_base.logs import escape_control_chars
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, PREFERRED_IPS_ANNOTATION
 from skiff.backup.namespace_restore_plan import CLAIMS, OWNERS_PENDING, SavedObject, manifest_for_restore
+from skiff.backup.rollback_progress import WAKE_UP
 
-#: Controllers and restores write these.
+#: Controllers, restores and rollbacks write these.
 VOLATILE_ANNOTATIONS = (
     "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation", ANNOUNCING_NODE_ANNOTATION,
-    PREFERRED_IPS_ANNOTATION, OWNERS_PENDING,
+    PREFERRED_IPS_ANNOTATION, OWNERS_PENDING, WAKE_UP,
 )  # fmt: skip
 #: Those in a Service's spec.
 ASSIGNED_FIELDS = "clusterIP", "clusterIPs", "healthCheckNodePort"

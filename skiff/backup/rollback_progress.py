@@ -12,6 +12,8 @@ from skiff.backup.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
 from skiff.errors import CommandError
 
 PROGRESS = "backup.skiff.dev/rollback"
+#: A rollback sets and removes this annotation of a workload, so that its controller stops backing off.
+WAKE_UP = "backup.skiff.dev/restarted"
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):

@@ -16,14 +16,13 @@ from kubeclient.drain import is_finished
 from kubeclient.rest import MERGE_PATCH
 from skiff.backup import inventory
 from skiff.backup.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
-from skiff.backup.rollback_progress import PROGRESS, Progress
+from skiff.backup.rollback_progress import PROGRESS, WAKE_UP, Progress
 from skiff.errors import CommandError
 from skiff.node import restrictions
 from skiff.storage import volume_pods
 from skiff.storage.cluster import Cluster
 from skiff.storage.placement import controller_of
 
-_WAKE_UP = "backup.skiff.dev/restarted"
 #: How long the other apiservers get to see a change of the quota.
 CACHE_SECONDS = 1.0
 _POD_CREATORS = (
@@ -86,7 +85,7 @@ class PodQuota:
             for body in await self._cluster.items(collection):
                 for value in ("true", None) if body["spec"].get("replicas") != 0 else ():
                     with tolerate(400, 403, 404, 422, 500):  # its webhook may be among the stopped pods
-                        patch = {"metadata": {"annotations": {_WAKE_UP: value}}}
+                        patch = {"metadata": {"annotations": {WAKE_UP: value}}}
                         await self._cluster.client.patch(f"{collection}/{body['metadata']['name']}", patch, MERGE_PATCH)
 
     async def remove(self) -> None:

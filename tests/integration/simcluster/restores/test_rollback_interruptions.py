@@ -115,6 +115,18 @@ def test_a_rollback_that_was_left_at_its_end_does_not_stand_for_the_next(site: S
     assert site.backups[-1].volumes[0].snapshot == "schema 3"
 
 
+def test_its_own_annotation_is_not_taken_for_another_upgrade(site: Site) -> None:
+    site.cluster.apply(claim(), workload("StatefulSet", "db:1"))
+    site.data["data"] = "schema 1"
+    site.back_up()
+    site.data["data"] = "schema 2"
+    assert kill_after(site, lambda _, request: re.fullmatch("PATCH .*/statefulsets/db", request))
+    assert rollback_progress.WAKE_UP in site.get("statefulset/db")["metadata"]["annotations"]
+    [undo] = re.findall(r"--snapshot=(\w+)` undoes this", site.roll_back())
+    assert [backup.volumes[0].snapshot for backup in site.backups if backup.id == undo] == ["schema 2"]
+    assert not site.get("statefulset/db")["metadata"].get("annotations")
+
+
 def test_a_backup_from_the_middle_of_a_rollback_is_not_taken_unasked(site: Site) -> None:
     site.cluster.apply(claim(), workload("Deployment", "web:1"))
     site.back_up()

@@ -223,6 +223,26 @@ def test_a_nodes_lock_holds_exactly_as_long_as_its_coordinator_lives(
     assert not path.exists()
 
 
+def test_a_node_finds_its_lock_until_it_is_removed(storage: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def request(method: str, name: str = "") -> tuple[int, bytes]:
+        return gateway.handle(StorageRequest(0, method, f"/locks/{name}"), b"")
+
+    restic = open_restic(storage)
+    content = RepositoryKey(restic.key()).encrypt(b"{}", os.urandom(16))
+    name = hashlib.sha256(content).hexdigest()
+    with open_gateway(restic, TAG) as gateway:
+        post(gateway, "locks", content)
+        with monkeypatch.context() as patch:
+            patch.setattr(backends.DirectoryBackend, "remove_lock", Mock(side_effect=OSError))
+            assert request("DELETE", name)[0] == 500
+        assert json.loads(request("GET")[1]) == [{"name": name, "size": len(content)}]
+        assert (request("GET", name)[1], int(request("HEAD", name)[1])) == (content, len(content))
+        assert (request("DELETE", name)[0], files_of(storage / "locks")) == (200, {})
+        post(gateway, "locks", content)
+        next(storage.glob("locks/*")).unlink()
+        assert request("GET") == (200, b"[]"), "a prune may have run since"
+
+
 def test_snapshots_must_be_well_formed_and_small_in_sum(storage: Path) -> None:
     def add(**fields: object) -> int:
         snapshot = {"time": "2026-01-02T03:04:05.6+01:00", "tree": "a" * 64, "tags": [TAG]} | fields

@@ -16,6 +16,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
+from typing import NamedTuple
 
 from component_base import subprocesses
 from skiff.backup.catalog import MAX_SNAPSHOTS
@@ -30,9 +31,18 @@ _PATH = re.compile(r"/(config|(?P<kind>data|index|keys|locks|snapshots)/(?P<name
 #: As in restic.
 BLOBS_PER_INDEX = 50_000
 MAX_SNAPSHOT_BYTES = 1 << 20
+MAX_LOCK_BYTES = 4096
 #: In one backup. The control plane has to read them all.
 MAX_LOCKS = 100
 MAX_TOTAL_SNAPSHOT_BYTES = 8 << 20
+
+
+class _Lock(NamedTuple):
+    #: As the node has sent it. Since 0.16, restic looks for it again if its refresh is overdue.
+    content: bytes
+    #: The name of the coordinator's lock that is stored in its place, and what keeps that from being stale.
+    stored: str
+    lifetime: ExitStack
 
 
 class Gateway:
@@ -52,8 +62,7 @@ class Gateway:
         self._tag = tag
         self._mutex = threading.Lock()
         self._unindexed: dict[str, list[Blob]] = {}
-        #: By the node's name for a lock, what removes the one that is stored in its place.
-        self._locks: dict[str, ExitStack] = {}
+        self._locks: dict[str, _Lock] = {}
         self._packs: set[str] = set()
         self._snapshots: set[str] = set()
         self._snapshot_bytes = 0
@@ -66,20 +75,25 @@ class Gateway:
         if path is None:
             return HTTPStatus.FORBIDDEN, b""
         kind, name = path["kind"] or "", path["name"] or ""
+        lock = self._locks.get(name) if kind == "locks" else None
         try:
             match request.method:
                 case "GET" if kind and not name:
-                    files = [{"name": file, "size": size} for file, size in self._backend.list(kind).items()]
+                    files = [{"name": file, "size": size} for file, size in self._list(kind).items()]
                     return HTTPStatus.OK, json.dumps(files).encode()
+                case "GET" if lock:
+                    return HTTPStatus.OK, lock.content[request.offset :][: request.length or None]
+                case "HEAD" if lock:
+                    return HTTPStatus.OK, str(len(lock.content)).encode()
                 case "GET":
                     return HTTPStatus.OK, self._backend.read(kind, name or "config", request.offset, request.length)
                 case "HEAD" if name or not kind:
                     return HTTPStatus.OK, str(self._backend.size(kind, name or "config")).encode()
                 case "POST" if name and self._tag:
                     self._add(kind, name, body)
-                case "DELETE" if kind == "locks" and (lock := self._locks.pop(name, None)):
-                    with suppress(OSError):  # it is stale from now on, so the next prune removes it
-                        lock.close()
+                case "DELETE" if lock:
+                    self._backend.remove_lock(lock.stored)
+                    self._locks.pop(name, lock).lifetime.close()
                 case _:
                     return HTTPStatus.FORBIDDEN, b""
         except (ValueError, RecursionError, FileExistsError) as error:
@@ -97,8 +111,15 @@ class Gateway:
         with suppress(OSError):
             self._write_index()
         for lock in self._locks.values():
-            with suppress(OSError):
-                lock.close()
+            with suppress(OSError), lock.lifetime:
+                self._backend.remove_lock(lock.stored)
+
+    def _list(self, kind: str) -> dict[str, int]:
+        sizes = self._backend.list(kind)
+        for name, lock in list(self._locks.items()) if kind == "locks" else ():
+            if sizes.pop(lock.stored, None) is not None:
+                sizes[name] = len(lock.content)
+        return sizes
 
     def _add(self, kind: str, name: str, content: bytes) -> None:
         if hashlib.sha256(content).hexdigest() != name:
@@ -114,23 +135,21 @@ class Gateway:
             self._write_index()
             self._backend.create(kind, name, content)
             self._snapshots.add(name)
-        elif kind == "locks" and len(self._locks) < MAX_LOCKS and len(content) < MAX_SNAPSHOT_BYTES:
+        elif kind == "locks" and len(self._locks) < MAX_LOCKS and len(content) < MAX_LOCK_BYTES:
             _decompress(self._key.decrypt(content))
-            self._add_lock(name)
+            self._add_lock(name, content)
         else:
             raise ValueError("a backup does not need it")
 
-    def _add_lock(self, name: str) -> None:
+    def _add_lock(self, name: str, content: bytes) -> None:
         """Stores a lock of the coordinator instead of the node's.
 
         After a crash of the coordinator, the node's would block a prune until half an hour after the time that it says.
         """
-        with ExitStack() as lock:
-            stored = self._store("locks", lock.enter_context(self._lock_owner.new_lock()))
-            lock.callback(self._backend.remove_lock, stored)
-            with self._mutex:
-                if name not in self._locks:  # a repeated request may have been faster
-                    self._locks[name] = lock.pop_all()
+        with self._mutex, ExitStack() as lifetime:
+            if name not in self._locks:  # a repeated request may have been faster
+                stored = self._store("locks", lifetime.enter_context(self._lock_owner.new_lock()))
+                self._locks[name] = _Lock(content, stored, lifetime.pop_all())
 
     def _add_pack(self, name: str, content: bytes) -> None:
         blobs = restic_format.pack_blobs(self._key, content)

@@ -148,14 +148,19 @@ def _step_for_newer(live: SavedObject, releases: set[str], uses_restored_data: C
     )
 
 
-def is_upgraded_again(steps: Sequence[Step]) -> bool:
-    """Returns whether these steps, planned after a rollback's objects went back, show that they have moved on."""
-    return any(
-        step.action == Action.REVERT and step.live and object_differences.describe(step.subject, step.live)
+def differing_versions(steps: Sequence[Step]) -> set[str]:
+    """Identifies the live objects whose content these steps would revert. An edit gives an object another entry."""
+    return {
+        _version(step.live["metadata"])
         for step in steps
+        if step.action == Action.REVERT and step.live and object_differences.describe(step.subject, step.live)
         if PROGRESS_PENDING not in field(step.live, "metadata.annotations", {})
         if step.reason != "spec.replicas"  # as by an autoscaler
-    )
+    }
+
+
+def _version(metadata: Obj) -> str:
+    return f"{metadata['uid']}/{metadata.get('generation') or metadata['resourceVersion']}"
 
 
 def managers_after_stop(workload: SavedObject) -> list[Obj]:

@@ -51,6 +51,8 @@ from skiff.storage.operation import FAILURES, describe_failure
 #: A CronJob or an operator can add objects while others are reverted.
 MAX_PASSES = 4
 MAX_BACKUP_WAIT_SECONDS = 3600
+#: They have to fit into an annotation.
+MAX_DIFFERING = 1000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -171,9 +173,8 @@ class Rollback:
         if earlier and earlier.target == target:
             image_pins.pin(self._saved, earlier.images)
             # One that was interrupted while it waited for its pods may have been left so for weeks.
-            if earlier.has_started and object_plan.is_upgraded_again(
-                object_plan.plan(self._saved, live, lambda _: False)
-            ):
+            steps = object_plan.plan(self._saved, live, lambda _: False) if earlier.has_started else []
+            if object_plan.differing_versions(steps) - earlier.differing:
                 self._progress = replace(self._progress, images={**earlier.images, **self._progress.images})
                 self.lines.append(
                     f"begin anew, since objects have changed after the rollback that saved {earlier.saved}"
@@ -400,7 +401,8 @@ class Rollback:
         if pods := list(filter(pod_quota.is_restartable, await self._cluster.pods(self._namespace))):
             raise CommandError(f"pod {pods[0]['metadata']['name']} got past the quota, and may have changed the data")
         await self._quota.suspend(self._progress.jobs - done, False)
-        await self._record(has_started=True)
+        differing = sorted(object_plan.differing_versions(await self._steps()))[:MAX_DIFFERING]
+        await self._record(has_started=True, differing=frozenset(differing))
 
     async def _changed_again(self) -> list[str]:
         """Names the objects whose steps an operator, a sync or a person has undone."""

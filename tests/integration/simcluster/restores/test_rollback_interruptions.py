@@ -115,10 +115,13 @@ def test_a_rollback_that_was_left_at_its_end_does_not_stand_for_the_next(site: S
     assert site.backups[-1].volumes[0].snapshot == "schema 3"
 
 
-def test_its_own_annotation_is_not_taken_for_another_upgrade(site: Site) -> None:
-    site.cluster.apply(claim(), workload("StatefulSet", "db:1"))
+def test_its_own_changes_are_not_taken_for_another_upgrade(site: Site) -> None:
+    ports = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}
+    site.cluster.apply(claim(), workload("StatefulSet", "db:1"), obj("Service", "web", spec=ports))
     site.data["data"] = "schema 1"
     site.back_up()
+    site.cluster.delete("service/web")
+    site.cluster.apply(obj("Service", "has-taken-the-port", spec=ports))
     site.data["data"] = "schema 2"
     assert kill_after(site, lambda _, request: re.fullmatch("PATCH .*/statefulsets/db", request))
     assert rollback_progress.WAKE_UP in site.get("statefulset/db")["metadata"]["annotations"]

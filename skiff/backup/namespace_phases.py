@@ -240,10 +240,14 @@ def create_objects(context: RestoreContext) -> None:
 async def _describe_pinned_workloads(context: RestoreContext, client: RestClient) -> list[str]:
     """Names those that worked at the backup, and select a node that this cluster lacks."""
     worked = [saved for saved in context.awaited if restore_outcome.count_ready(saved.resource, saved.body)]
+    worked += [s for s in context.awaited if s.resource == "cronjobs.batch" and not s.body["spec"].get("suspend")]
     names = {(saved.resource.partition(".")[0], saved.name) for saved in worked}
     namespace = next((saved.namespace for saved in worked if saved.pod_spec), "")
-    found = await pinned_workloads.without_node(client, namespace) if namespace else []
-    found = [each for each in found if each.hostname]  # a restored operator may still add other labels to nodes
+    if not namespace:
+        return []
+    nodes = (await client.get("/api/v1/nodes"))["items"]
+    # A restored operator may still add labels to the nodes.
+    found = [w for w in await pinned_workloads.selecting_none_of(nodes, client, namespace) if w.names_none_of(nodes)]
     destination = context.options.destination or settings.require(context.layout).node_name
     if found and not await client.find(f"/api/v1/nodes/{path_segment(destination)}"):  # this one may run no pods
         destination = "NODE"

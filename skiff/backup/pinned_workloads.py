@@ -4,7 +4,7 @@ Their pods cannot start without that node, wherever their data are restored. Onl
 """
 
 import json
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from apimachinery import Obj
@@ -16,7 +16,9 @@ from kinds.podspec.node_matching import spec_selects
 from kubeclient.rest import RestClient
 from skiff.backup import workload_state
 from skiff.backup.inventory import HOSTNAME
+from skiff.backup.namespace_copy import STOPPED
 
+_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 #: By resource, its API prefix.
 _RESOURCES = {
     **volume_groups.WORKLOADS,
@@ -46,22 +48,33 @@ class PinnedWorkload(NamedTuple):
     def title(self) -> str:
         return f"{self.resource}/{self.body['metadata']['name']}"
 
-    def selects(self, node: Obj) -> bool:
-        return _selects(self.pod_spec, node)
+    def may_have_run_on(self, name: str, nodes: Mapping[str, Obj]) -> bool:
+        """Returns whether it selects that node. If that is no longer in `nodes`, only its name is known."""
+        spec = self.pod_spec
+        if name in nodes:
+            return _selects(spec, nodes[name])
+        if STOPPED in field(spec, "nodeSelector", {}) or not spec_selects(_only_names(spec), name, {HOSTNAME: name}):
+            return False
+        return self.names_none_of(()) or _rules_out(spec, nodes.values())
+
+    def names_none_of(self, nodes: Collection[Obj]) -> bool:
+        """Returns whether it selects other nodes by name, so that no new label would help."""
+        return _rules_out(_only_names(self.pod_spec), nodes)
 
     def describe(self, destination: str) -> str:
         """Returns the problem, and how to move the workload to the node `destination`."""
-        cause = f"it selects node {self.hostname}" if self.hostname else "it selects no available node"
+        cause = f"it selects node {self.hostname}" if self.hostname else "it selects other nodes"
         return escape_control_chars(
-            f"{self.title} in namespace {self.namespace} cannot run, since {cause}; "
-            f"once all its host directories are on {destination}, {self._how_to_move(destination)}"
+            f"{self.title} in namespace {self.namespace} cannot run on {destination}, since {cause}; "
+            f"once all its host directories are there, {self._how_to_move(destination)}"
         )
 
     def _how_to_move(self, destination: str) -> str:
+        is_job_immutable = self.pod_spec.get("nodeName") or not self.hostname
+        if self.resource == "pods" or (self.resource == "jobs" and is_job_immutable):
+            return f"delete it, and create it again so that it selects only {HOSTNAME}: {destination}"
         if not self.hostname:
             return "make its nodeName, nodeSelector and node affinity match that node and its labels"
-        if self.resource == "pods" or (self.resource == "jobs" and self.pod_spec.get("nodeName")):  # it is immutable
-            return f"delete it, and create it again with {HOSTNAME}: {destination} and without a nodeName"
         selection: Obj = {"nodeName": destination} if self.pod_spec.get("nodeName") else {}
         if HOSTNAME in field(self.pod_spec, "nodeSelector", {}):
             selection["nodeSelector"] = {HOSTNAME: destination}
@@ -81,9 +94,8 @@ class PinnedWorkload(NamedTuple):
         return shell_command("kubectl patch -n", self.namespace, self.title, "-p", patch)
 
 
-async def without_node(client: RestClient, namespace: str = "", *, lost: str = "") -> list[PinnedWorkload]:
-    """Returns those that select no node of the cluster but `lost`. Raises StatusError or TransportError."""
-    nodes = [node for node in (await client.get("/api/v1/nodes"))["items"] if node["metadata"]["name"] != lost]
+async def selecting_none_of(nodes: Collection[Obj], client: RestClient, namespace: str = "") -> list[PinnedWorkload]:
+    """Returns the workloads and pods that rule out all these nodes. Raises StatusError or TransportError."""
     found = []
     for resource, api in _RESOURCES.items():
         collection = f"{api}/namespaces/{namespace}/{resource}" if namespace else f"{api}/{resource}"
@@ -98,20 +110,34 @@ def _pod_spec(resource: str, body: Obj) -> Obj:
     if resource != "pods":
         return volume_groups.pod_spec(body)
     spec: Obj = body["spec"]
-    # The scheduler has set the nodeName, and will choose again for the pod that replaces this one.
-    return spec | {"nodeName": ""} if controller_of(body) else spec
+    # Usually the scheduler has set the nodeName, and will choose again for the pod that replaces this one.
+    is_tied = not controller_of(body) and any("hostPath" in volume for volume in field(spec, "volumes", ()))
+    return spec if is_tied else spec | {"nodeName": ""}
+
+
+def _only_names(spec: Obj) -> Obj:
+    """Returns a pod spec with only those requirements that concern a node's name or hostname label."""
+    selector = {key: value for key, value in field(spec, "nodeSelector", {}).items() if key == HOSTNAME}
+    result = {"nodeName": spec.get("nodeName"), "nodeSelector": selector}
+    terms = [
+        term | {"matchExpressions": [rule for rule in field(term, "matchExpressions", ()) if rule["key"] == HOSTNAME]}
+        for term in field(spec, f"affinity.nodeAffinity.{_REQUIRED}.nodeSelectorTerms", ())
+    ]
+    if terms and all(any(term.values()) for term in terms):
+        result["affinity"] = {"nodeAffinity": {_REQUIRED: {"nodeSelectorTerms": terms}}}
+    return result
 
 
 def _selects(spec: Obj, node: Obj) -> bool:
     return spec_selects(spec, node["metadata"]["name"], field(node, "metadata.labels", {}))
 
 
-def _rules_out(spec: Obj, nodes: Sequence[Obj]) -> bool:
+def _rules_out(spec: Obj, nodes: Collection[Obj]) -> bool:
     """Returns whether a pod spec selects none of the nodes. Without nodes, whether it is selective at all."""
     return not (any(_selects(spec, node) for node in nodes) if nodes else spec_selects(spec, "", {}))
 
 
-def _replaceable_hostname(spec: Obj, nodes: Sequence[Obj]) -> str:
+def _replaceable_hostname(spec: Obj, nodes: Collection[Obj]) -> str:
     selector = dict(field(spec, "nodeSelector", {}))
     hostname: str = selector.pop(HOSTNAME, "") or spec.get("nodeName", "")
     return "" if _rules_out(spec | {"nodeName": "", "nodeSelector": selector}, nodes) else hostname

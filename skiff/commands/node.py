@@ -145,8 +145,9 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
             if inventory.volume_node_name(volume) == name:
                 claim = str(ClaimRecord.from_pv(volume))
                 click.echo(f"warning: the pods of PVC {claim} stay Pending; {how_to_rescue(claim, name, False)}")
-        for workload in await pinned_workloads.without_node(client):
-            if workload.hostname == name or (node_object and workload.selects(node_object)):
+        remaining = (await client.get("/api/v1/nodes"))["items"]
+        for workload in await pinned_workloads.selecting_none_of(remaining, client):
+            if workload.may_have_run_on(name, {name: node_object} if node_object else {}):
                 click.echo(f"warning: {workload.describe('NODE')}")
         click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
         if unconfirmed:

@@ -161,18 +161,20 @@ class DirectoryRestore:
         return problems
 
     async def _describe_pinned_workloads(self, api: Cluster) -> list[str]:
-        """Names the users of the directories that wait for the lost node."""
-        source = (await api.nodes()).get(self.source)
-        if is_ready(source):
+        """Names the users of the directories that cannot follow them from the lost node."""
+        nodes, target = await api.nodes(), self.requests[0].target.node
+        if is_ready(nodes.get(self.source)):
             return []
         directories = [host_paths.Directory(request.target, request.saved.excluded) for request in self.requests]
         problems = []
-        for workload in await pinned_workloads.without_node(api.client, lost=self.source):
-            if source and not workload.selects(source):  # the labels of a removed node are unknown
+        for workload in await pinned_workloads.selecting_none_of(
+            [nodes[target]] if target in nodes else [], api.client
+        ):
+            if not workload.may_have_run_on(self.source, nodes):
                 continue
             mounts = coverage.mounts(workload.namespace, workload.pod_spec, {})
             if any(directory.is_needed_by(mount) for mount in mounts for directory in directories):
-                problems.append(workload.describe(self.requests[0].target.node))
+                problems.append(workload.describe(target))
         return problems
 
 

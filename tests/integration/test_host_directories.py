@@ -196,7 +196,8 @@ def _affinity(part: str, key: str, *values: str) -> Obj:
     return {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}
 
 
-def test_any_way_of_selecting_the_lost_node_is_named(node: FakeNode, app: Path) -> None:
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_any_way_of_selecting_the_lost_node_is_named(node: FakeNode, app: Path, is_removed: bool) -> None:
     hostname = "kubernetes.io/hostname"
     selections = {
         "name": {"nodeName": "a"},
@@ -206,11 +207,15 @@ def test_any_way_of_selecting_the_lost_node_is_named(node: FakeNode, app: Path) 
         "affinity": _affinity("matchExpressions", hostname, "a"),
         "field": _affinity("matchFields", "metadata.name", "a"),
         "either-node": _affinity("matchExpressions", hostname, "a", "b"),
+        "third-too": _affinity("matchExpressions", hostname, "a", "c"),
+        "third-only": {"nodeName": "c"},
+        "stopped": {"nodeSelector": {"backup.skiff.dev/stopped": "true"}},
         "any-node": {},
         "never-ran": {"nodeSelector": {"gpu": "yes"}},
     }
     node.add_node("b", "control-plane")
-    lost = node.api.objects["nodes"][0]
+    node.add_node("c", "worker")
+    lost = node.api.objects["nodes"].pop(0) if is_removed else node.api.objects["nodes"][0]
     lost["metadata"]["labels"]["disk"], lost["status"]["conditions"][0]["status"] = "large", "Unknown"
     for name, selection in selections.items():
         template = {"spec": writer(app)["spec"] | {"nodeName": ""} | selection}
@@ -223,7 +228,8 @@ def test_any_way_of_selecting_the_lost_node_is_named(node: FakeNode, app: Path) 
     named = dict(re.findall(r"/(\S+) in namespace shop cannot run(.*)", output))
     assert '{"nodeName":"b"}' in named.pop("name")
     assert '{"nodeName":"b","nodeSelector":{"kubernetes.io/hostname":"b"}}' in named.pop("both")
-    assert set(named) == {"label", "label-and-hostname", "affinity", "field"}
+    assert bool(named.pop("never-ran", "")) == is_removed, "the labels of a removed node are unknown"
+    assert set(named) == {"label", "label-and-hostname", "affinity", "field", "third-too"}
     assert not any("kubectl patch" in text for text in named.values()), "no patch of the hostname would move these"
 
 

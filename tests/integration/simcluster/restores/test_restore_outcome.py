@@ -58,6 +58,15 @@ def test_classes_are_created_and_permissions_only_on_request(site: Site, cluster
         assert (new.get("clusterrolebinding/other"), new.list("boats")) == (None, [])
 
 
+def test_a_cron_job_that_selects_a_missing_node_among_other_labels_is_named(site: Site) -> None:
+    job = workload("Job", "report:1", "", {"nodeSelector": {"kubernetes.io/hostname": "old", "disk": "large"}})
+    spec = {"schedule": "0 0 29 2 *", "jobTemplate": {"spec": job["spec"]}}
+    site.cluster.apply(job | {"kind": "CronJob", "spec": spec})
+    site.back_up()
+    site.delete_namespace()
+    assert "cronjobs/report in namespace shop cannot run" in site.restore(code=3)
+
+
 @pytest.mark.parametrize("kind", ["Deployment", "DaemonSet", "Job"])
 def test_a_workload_that_selects_a_missing_node_gets_a_command_that_moves_it(site: Site, kind: str) -> None:
     hostname = "kubernetes.io/hostname"

@@ -119,11 +119,10 @@ async def _try(cluster: Cluster, step: Step) -> None:
             await client.create(subject.collection, manifest_for_restore(subject), _DRY_RUN)
 
 
-def being_deleted(saved: Sequence[SavedObject], live: Sequence[SavedObject]) -> list[str]:
-    """Names the saved objects that would vanish after the rollback. PVCs are left to `data_plan`."""
+def being_deleted(saved: Sequence[SavedObject], live: Sequence[SavedObject]) -> list[SavedObject]:
+    """Returns the live objects that are needed, but would vanish after the rollback. PVCs are left to `data_plan`."""
     needed = {str(obj) for obj in saved if obj.resource != CLAIMS and not object_plan.is_protected(obj)}
-    ending = (obj for obj in live if str(obj) in needed and field(obj.body, "metadata.deletionTimestamp"))
-    return [f"{obj} is being deleted; run this again when it is gone" for obj in ending]
+    return [obj for obj in live if str(obj) in needed and field(obj.body, "metadata.deletionTimestamp")]
 
 
 async def apply(cluster: Cluster, step: Step) -> None:
@@ -215,6 +214,11 @@ async def _delete(cluster: Cluster, step: Step) -> None:
     policy = "Background" if subject.resource == JOBS and not owns_claim else "Orphan"
     with tolerate(404, 409):
         await cluster.client.delete(subject.path, {"preconditions": {"uid": uid}, "propagationPolicy": policy})
+    await wait_until_deleted(cluster, subject, uid)
+
+
+async def wait_until_deleted(cluster: Cluster, subject: SavedObject, uid: str) -> None:
+    """Waits for up to WAIT_SECONDS until the object with this UID is gone."""
 
     async def is_gone() -> bool:
         return bool(field(await cluster.find(subject.path), "metadata.uid") != uid)

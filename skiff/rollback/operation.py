@@ -112,7 +112,7 @@ class Rollback:
             command = shell_command("skiff restore -n", self._namespace)
             raise CommandError(f"namespace {self._namespace} is gone or being deleted; `{command}` brings it back")
         self._saved, self.obstacles = await served_versions.convert(selected, self.lines.append, cluster.client)
-        live = await objects.read_live(cluster, self._namespace, self._saved)
+        live = await self._read_after_deletions()
         await self._read_progress(live)
         self._data = data_plan.Planner(
             manifest=self._manifest,
@@ -143,7 +143,8 @@ class Rollback:
             *(f"run {image} instead of {tag}, which may be newer now" for tag, image in self._progress.images.items()),
             "start its pods",
         ]
-        self.obstacles += objects.being_deleted(self._saved, live)
+        for obj in objects.being_deleted(self._saved, live):
+            self.obstacles.append(f"{obj} is being deleted; run this again when it is gone")
         await self._check(steps)
         return self
 
@@ -151,6 +152,17 @@ class Rollback:
     def title(self) -> str:
         time = timestamps.format(self._manifest.time)
         return f"Roll namespace {self._namespace} back to backup {self._manifest.short_id} of {time}:"
+
+    async def _read_after_deletions(self) -> list[SavedObject]:
+        """Returns the live objects. An interrupted run may have been waiting for a deletion, so this one waits too."""
+        live = await objects.read_live(self._cluster, self._namespace, self._saved)
+        earlier, ending = progress_in(live), objects.being_deleted(self._saved, live)
+        if not (ending and earlier and earlier.saved) or earlier.has_started:
+            return live
+        for obj in ending:
+            self._cluster.report(f"waiting until {obj} is deleted")
+            await objects.wait_until_deleted(self._cluster, obj, obj.body["metadata"]["uid"])
+        return await objects.read_live(self._cluster, self._namespace, self._saved)
 
     async def _read_progress(self, live: Sequence[SavedObject]) -> None:
         own, target, earlier = self._cluster.node_name, self._manifest.id, progress_in(live)

@@ -8,8 +8,10 @@ from typing import Any
 
 import pytest
 
-from kubeclient.rest import RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.backup import rollback_progress
+from skiff.rollback import objects
+from skiff.storage.cluster import Cluster
 from skiff.testing import ClusterFactory
 from tests.support.simulated_backups import Site, claim, contents, obj, workload
 
@@ -100,6 +102,25 @@ def test_an_interruption_after_each_write(
             return interrupt_and_continue(site, lambda number, _: number == last, is_undone)
 
     assert len(list(itertools.takewhile(run, itertools.count(first, 6)))) > 3
+
+
+def test_a_repetition_waits_for_the_deletion_that_was_interrupted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.cluster.apply(obj("ConfigMap", "settings", data={"version": "1"}))
+    site.back_up()
+    metadata = {"finalizers": ["example.com/slow"]}
+    site.cluster.apply(obj("ConfigMap", "settings", metadata, data={"version": "2"}, immutable=True))
+    assert kill_after(site, lambda _, request: re.match("DELETE .*/configmaps/settings", request))
+    read_live = objects.read_live
+
+    async def read_and_then_finalize(cluster: Cluster, *arguments: Any) -> Any:
+        live = await read_live(cluster, *arguments)
+        for ending in (each for each in live if "deletionTimestamp" in each.body["metadata"]):
+            await cluster.client.patch(ending.path, {"metadata": {"finalizers": None}}, MERGE_PATCH)
+        return live
+
+    monkeypatch.setattr(objects, "read_live", read_and_then_finalize)
+    assert "waiting until configmaps/settings is deleted" in site.roll_back()
+    assert site.get("configmap/settings")["data"] == {"version": "1"}
 
 
 def test_a_rollback_that_was_left_at_its_end_does_not_stand_for_the_next(site: Site) -> None:

@@ -194,7 +194,10 @@ def _count_flaws(backup: Manifest) -> int:
 def _last_of_predecessors(
     backups: Sequence[Manifest], qualities: Mapping[str, Mapping[str, _Quality]], now: float
 ) -> set[str]:
-    """Returns the best backup of each volume whose PVC has recently got a new, and so probably empty, one."""
+    """Returns the best backup of each volume whose PVC has recently got a new, and so probably empty, one.
+
+    Also returns the last backup with that new volume. Once the PVC is deleted, nothing else records the replacement.
+    """
     bound = [(backup, volume) for backup in backups for volume in backup.volumes if volume.claimUid]
     successors: dict[str, ManifestVolume] = {}
     current: dict[str, str] = {}
@@ -208,7 +211,8 @@ def _last_of_predecessors(
         if volume.snapshot and successor and now - successor.created < PREDECESSOR_SECONDS:
             entry = qualities[backup.id][volume.name], backup.sequence, backup.id
             best[volume.name] = max(best.get(volume.name, entry), entry)
-    return {identifier for _, _, identifier in best.values()}
+    last = {volume.name: backup.id for backup, volume in bound}
+    return {identifier for _, _, identifier in best.values()} | {last[successors[name].name] for name in best}
 
 
 def _last_before_shrinking(

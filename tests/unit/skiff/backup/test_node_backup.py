@@ -117,6 +117,18 @@ def test_one_from_the_future_displaces_no_later_one() -> None:
     assert expired([manifest(1, time=9e10), manifest(2), manifest(3)], 2) == "1"
 
 
+def test_a_replaced_volume_keeps_its_two_weeks_if_the_new_pvc_is_deleted() -> None:
+    old = saved_volume("old", claim="shop/db")
+    new = saved_volume("new", claim="shop/db", created=2 * 86_400)
+    kept, days_with_old = list[Manifest](), []
+    for day, volumes in enumerate([[old], [new], [new], *[[]] * 20], 1):
+        kept.append(manifest(day, saved_volume(), *volumes, time=day * 86_400))
+        removed = expired_manifests(kept, RetentionPolicy(keep=1), day * 86_400)
+        kept = [backup for backup in kept if backup not in removed]
+        days_with_old += [day for backup in kept if old in backup.volumes]
+    assert (days_with_old, len(kept)) == (list(range(1, 16)), 1)
+
+
 def test_daily_weekly_and_monthly_backups_survive_every_rotation() -> None:
     policy, kept = RetentionPolicy(keep=2, keep_daily=3, keep_weekly=3, keep_monthly=3), list[Manifest]()
     for half_days in range(200):  # until Friday, 10 April 1970

@@ -64,6 +64,8 @@ class BackupMachine(RuleBasedStateMachine):
         self.abandoned: set[str] = set()
         #: By volume, the date at which its PVC got another.
         self.replaced: dict[str, int] = {}
+        #: By schedule, those of them whose replacement one of its backups has seen.
+        self.noticed: dict[str, set[str]] = {}
         self.last_step = -DAY
         self.has_forgeries = False
 
@@ -139,7 +141,9 @@ class BackupMachine(RuleBasedStateMachine):
             schedule.grace.append((schedule.applied, doomed, backups[-1].moment + WEEK))
         schedule.applied = schedule.policy
         schedule.unsettled -= 1
-        recent = [volume for volume, since in self.replaced.items() if 0 <= date - since < WEEK]
+        noticed, existing = self.noticed.setdefault(name, set()), backups[-1].claims.values()
+        noticed |= {volume for volume in self.replaced for backup in backups if backup.claims.get(volume) in existing}
+        recent = [volume for volume in noticed if 0 <= date - self.replaced[volume] < WEEK]
         reasons = {
             "the policy": model.kept_by(schedule.policy, backups, date),
             "a clock step": [{backup.id} for backup in backups if self.time.moment - self.last_step < DAY],
@@ -189,6 +193,7 @@ class BackupMachine(RuleBasedStateMachine):
         assert not self.run(backup_deletion.run(backups, deletion, self.cluster))
         (self.retained if doomed in self.retained else self.vanished).remove(doomed)
         self.abandoned -= doomed.snapshots
+        self.noticed.pop(doomed.repository, None)
 
     @precondition(lambda self: self.retained)
     @rule(pick=picks)
@@ -198,6 +203,7 @@ class BackupMachine(RuleBasedStateMachine):
             [self.stored_manifests(lost.repository)[lost.id]]
         )
         self.vanished.append(lost)
+        self.noticed.pop(lost.repository, None)
         self.abandoned |= self.storage.ids() - self.foreign.union(*(backup.snapshots for backup in self.retained))
         # Whoever can delete there can also take the record of the retention away.
         policy = self.schedules[lost.repository].policy
@@ -284,6 +290,7 @@ class BackupMachine(RuleBasedStateMachine):
             elif not volume.record.replica:
                 data.replica = None
         self.replaced.clear()
+        self.noticed.clear()
 
     # Restores
 
@@ -382,6 +389,8 @@ class BackupMachine(RuleBasedStateMachine):
         self.run(plan.execute())
         assert self.cluster.data[plan.volume].live == wanted.content, f"restored other data than {wanted}"
         self.replaced.pop(plan.volume, None)
+        for noticed in self.noticed.values():
+            noticed.discard(plan.volume)
 
     @invariant()
     def agrees_with_the_model(self) -> None:

@@ -1,5 +1,7 @@
 """Compares an object of a backup with the live one. Pure. It names no values, since they may be secret."""
 
+import hashlib
+import json
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any
@@ -27,6 +29,15 @@ def describe(saved: SavedObject, live: Obj) -> str:
     return escape_control_chars(
         ", ".join(name[1:120] for name in fields[:MAX_NAMED]) + ", …" * (len(fields) > MAX_NAMED)
     )
+
+
+def version(live: SavedObject) -> str:
+    """Identifies an object and its content. An edit changes the result, and a new status does not."""
+    metadata = live.body["metadata"]
+    if live.resource == "services":  # it has a status but no generation; unlike a Secret's, its digest reveals nothing
+        digest = hashlib.sha256(json.dumps(_comparable(live), sort_keys=True).encode()).hexdigest()
+        return f"{metadata['uid']}/{digest[:16]}"
+    return f"{metadata['uid']}/{metadata.get('generation') or metadata['resourceVersion']}"
 
 
 def _comparable(saved: SavedObject) -> Obj:

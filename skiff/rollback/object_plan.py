@@ -151,16 +151,12 @@ def _step_for_newer(live: SavedObject, releases: set[str], uses_restored_data: C
 def differing_versions(steps: Sequence[Step]) -> set[str]:
     """Identifies the live objects whose content these steps would revert. An edit gives an object another entry."""
     return {
-        _version(step.live["metadata"])
+        object_differences.version(SavedObject(step.subject.resource, step.live))
         for step in steps
         if step.action == Action.REVERT and step.live and object_differences.describe(step.subject, step.live)
         if PROGRESS_PENDING not in field(step.live, "metadata.annotations", {})
         if step.reason != "spec.replicas"  # as by an autoscaler
     }
-
-
-def _version(metadata: Obj) -> str:
-    return f"{metadata['uid']}/{metadata.get('generation') or metadata['resourceVersion']}"
 
 
 def managers_after_stop(workload: SavedObject) -> list[Obj]:

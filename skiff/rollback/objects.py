@@ -122,6 +122,7 @@ async def _try(cluster: Cluster, step: Step) -> None:
 def being_deleted(saved: Sequence[SavedObject], live: Sequence[SavedObject]) -> list[SavedObject]:
     """Returns the live objects that are needed, but would vanish after the rollback. PVCs are left to `data_plan`."""
     needed = {str(obj) for obj in saved if obj.resource != CLAIMS and not object_plan.is_protected(obj)}
+    needed |= {str(revision) for obj in saved for revision in obj.dependents if revision.resource != "pods"}
     return [obj for obj in live if str(obj) in needed and field(obj.body, "metadata.deletionTimestamp")]
 
 

@@ -25,6 +25,8 @@ from skiff.storage.placement import controller_of
 
 #: How long the other apiservers get to see a change of the quota.
 CACHE_SECONDS = 1.0
+#: How long a Job's controller gets to delete its pods. One that the rollback deletes can count as a failure.
+SUSPEND_SECONDS = 60.0
 _POD_CREATORS = (
     "/apis/apps/v1/{}/replicasets", "/apis/apps/v1/{}/statefulsets", "/apis/apps/v1/{}/daemonsets",
     "/apis/batch/v1/{}/jobs", "/api/v1/{}/replicationcontrollers",
@@ -100,7 +102,8 @@ class PodQuota:
                 path = f"{collection}/{job['metadata']['name']}"
                 with tolerate(404):
                     await cluster.client.patch(path, {"spec": {"suspend": is_suspended}}, MERGE_PATCH)
-                for _ in range(50 if is_suspended else 0):  # its controller has to delete the pods itself
+                deadline = cluster.clock.monotonic() + SUSPEND_SECONDS
+                while is_suspended and cluster.clock.monotonic() < deadline:
                     if not field(await cluster.find(path), "status.active"):
                         break
                     await cluster.clock.sleep(volume_pods.POLL_SECONDS)

@@ -8,8 +8,10 @@ from typing import Any
 
 import pytest
 
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.backup import rollback_progress
+from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.rollback import objects
 from skiff.storage.cluster import Cluster
 from skiff.testing import ClusterFactory
@@ -123,6 +125,13 @@ def test_a_repetition_waits_for_the_deletion_that_was_interrupted(site: Site, mo
     assert site.get("configmap/settings")["data"] == {"version": "1"}
 
 
+def test_a_revision_that_is_being_deleted_counts_although_its_owner_is_gone() -> None:
+    ending = {"metadata": {"name": "db-0", "namespace": "shop", "deletionTimestamp": "2027-01-01T00:00:00Z"}}
+    revision, pod = SavedObject("controllerrevisions.apps", ending), SavedObject("pods", ending)
+    owner = SavedObject("statefulsets.apps", workload("StatefulSet", "db:1"), (revision, pod))
+    assert objects.being_deleted([owner], [revision, pod]) == [revision]
+
+
 def test_a_rollback_that_was_left_at_its_end_does_not_stand_for_the_next(site: Site) -> None:
     site.cluster.apply(claim(), workload("Deployment", "web:1"))
     site.data["data"] = "schema 1"
@@ -146,6 +155,8 @@ def test_its_own_changes_are_not_taken_for_another_upgrade(site: Site) -> None:
     site.data["data"] = "schema 2"
     assert kill_after(site, lambda _, request: re.fullmatch("PATCH .*/statefulsets/db", request))
     assert rollback_progress.WAKE_UP in site.get("statefulset/db")["metadata"]["annotations"]
+    announced = {"annotations": {ANNOUNCING_NODE_ANNOTATION: "node-1"}}  # as by a controller
+    site.cluster.patch("service/web", {"metadata": announced})
     [undo] = re.findall(r"--snapshot=(\w+)` undoes this", site.roll_back())
     assert [backup.volumes[0].snapshot for backup in site.backups if backup.id == undo] == ["schema 2"]
     assert not site.get("statefulset/db")["metadata"].get("annotations")

@@ -211,8 +211,9 @@ def _last_of_predecessors(
         if volume.snapshot and successor and now - successor.created < PREDECESSOR_SECONDS:
             entry = qualities[backup.id][volume.name], backup.sequence, backup.id
             best[volume.name] = max(best.get(volume.name, entry), entry)
-    last = {volume.name: backup.id for backup, volume in bound}
-    return {identifier for _, _, identifier in best.values()} | {last[successors[name].name] for name in best}
+    last = {(volume.claim, volume.name): backup.id for backup, volume in bound}
+    records = {last[successors[name].claim, successors[name].name] for name in best}
+    return records | {identifier for _, _, identifier in best.values()}
 
 
 def _last_before_shrinking(

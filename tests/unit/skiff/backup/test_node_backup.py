@@ -117,11 +117,13 @@ def test_one_from_the_future_displaces_no_later_one() -> None:
     assert expired([manifest(1, time=9e10), manifest(2), manifest(3)], 2) == "1"
 
 
-def test_a_replaced_volume_keeps_its_two_weeks_if_the_new_pvc_is_deleted() -> None:
+@pytest.mark.parametrize("is_bound_again", [False, True])
+def test_a_replaced_volume_keeps_its_two_weeks_if_the_new_pvc_is_deleted(is_bound_again: bool) -> None:
     old = saved_volume("old", claim="shop/db")
     new = saved_volume("new", claim="shop/db", created=2 * 86_400)
+    later = [saved_volume("new", claim="shop/other")] if is_bound_again else []
     kept, days_with_old = list[Manifest](), []
-    for day, volumes in enumerate([[old], [new], [new], *[[]] * 20], 1):
+    for day, volumes in enumerate([[old], [new], [new], *[later] * 20], 1):
         kept.append(manifest(day, saved_volume(), *volumes, time=day * 86_400))
         removed = expired_manifests(kept, RetentionPolicy(keep=1), day * 86_400)
         kept = [backup for backup in kept if backup not in removed]

@@ -161,6 +161,12 @@ class BackupMachine(RuleBasedStateMachine):
             assert all(group & left for group in groups), f"removed what {reason} keeps: {groups}, left {left}"
         self.retained = [backup for backup in self.retained if backup.id in left or backup not in backups]
 
+    def forget_replacements(self, removed: Backup) -> None:
+        """A backup may have been its schedule's only record that its PVCs had got new volumes."""
+        for backup in self.retained if removed.is_scheduled else ():
+            volumes = {volume for volume, claim in backup.claims.items() if claim in removed.claims.values()}
+            self.noticed[removed.repository] -= volumes - removed.claims.keys()
+
     def check_bounds(self, name: str, date: int) -> None:
         schedule, backups = self.schedules[name], self.scheduled(name)
         if schedule.unsettled <= 0:
@@ -193,7 +199,7 @@ class BackupMachine(RuleBasedStateMachine):
         assert not self.run(backup_deletion.run(backups, deletion, self.cluster))
         (self.retained if doomed in self.retained else self.vanished).remove(doomed)
         self.abandoned -= doomed.snapshots
-        self.noticed.pop(doomed.repository, None)
+        self.forget_replacements(doomed)
 
     @precondition(lambda self: self.retained)
     @rule(pick=picks)
@@ -203,7 +209,7 @@ class BackupMachine(RuleBasedStateMachine):
             [self.stored_manifests(lost.repository)[lost.id]]
         )
         self.vanished.append(lost)
-        self.noticed.pop(lost.repository, None)
+        self.forget_replacements(lost)
         self.abandoned |= self.storage.ids() - self.foreign.union(*(backup.snapshots for backup in self.retained))
         # Whoever can delete there can also take the record of the retention away.
         policy = self.schedules[lost.repository].policy

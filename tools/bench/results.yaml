@@ -3,108 +3,108 @@
 creates:
   title: Creates per second (higher is better)
   command: creates ARGS=--rounds=3
-  commit: 0487bc46
+  commit: 07989f3e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: medians of three rounds on a busy host
+  conditions: medians of three rounds on an idle host
   rows:
-    Pods that differ, 16 connections: [341, 193]
-    Pods with equal containers, 16: [475, 196]
-    Identical pods, 16: [612, 192]
-    Identical pods as protobuf, 16: [555, 195]
-    Secrets of 150 KB, 4: [101, 59]
-    ConfigMaps, 32: [1686, 498]
-    ConfigMaps, 1: [205, 127]
+    Pods that differ, 16 connections: [359, 383]
+    Pods with equal containers, 16: [445, 405]
+    Identical pods, 16: [729, 344]
+    Identical pods as protobuf, 16: [737, 366]
+    Secrets of 150 KB, 4: [126, 72]
+    ConfigMaps, 32: [2182, 965]
+    ConfigMaps, 1: [621, 313]
 operators:
   title: Operator workloads, seconds (lower is better)
   command: operators ARGS=--manifests=DIRECTORY
-  commit: 0487bc46
+  commit: 07989f3e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: medians of three rounds on a busy host
+  conditions: medians of three rounds on an idle host
   rows:
-    Install 10 CRDs: [1.1, 2.5]
-    Apply them unchanged: [0.9, 2.2]
-    First OpenAPI v3, 2 documents: [0.16, 0.016]
-    First OpenAPI v2 as protobuf: [0.59, 1.5]
-    Create 200 PrometheusRules: [1.2, 2.5]
-    Dry-run apply of those rules: [0.68, 2.2]
-    Create 200 Prometheuses: [0.86, 2.1]
-    600 patches of their status: [1.3, 4.9]
-    Create 150 Deployments: [1.2, 2.8]
-    300 applies of unchanged Deployments: [0.85, 3.6]
-    20 lists of the rules: [0.2, 1.4]
-    12 lists of the CRDs: [0.086, 1.3]
+    Install 10 CRDs: [1.07, 1.51]
+    Apply them unchanged: [1.09, 1.84]
+    First OpenAPI v3, 2 documents: [0.176, 0.012]
+    First OpenAPI v2 as protobuf: [0.77, 1.32]
+    Create 200 PrometheusRules: [1.08, 1.93]
+    Dry-run apply of those rules: [0.68, 1.64]
+    Create 200 Prometheuses: [0.6, 1.09]
+    600 patches of their status: [1.08, 2.81]
+    Create 150 Deployments: [1.27, 1.75]
+    300 applies of unchanged Deployments: [1.25, 2.48]
+    20 lists of the rules: [0.22, 1.1]
+    12 lists of the CRDs: [0.09, 0.84]
 operator-waits:
   title: Another client's longest wait, ms (lower is better)
   command: operators ARGS=--manifests=DIRECTORY
-  commit: 0487bc46
+  commit: 07989f3e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: medians of three rounds on a busy host
+  conditions: medians of three rounds on an idle host
   rows:
-    Install 10 CRDs: [153, 264]
-    Apply them unchanged: [55, 267]
-    First OpenAPI v3, 2 documents: [21, 4]
-    First OpenAPI v2 as protobuf: [19, 145]
-    Create 200 PrometheusRules: [28, 79]
-    Dry-run apply of those rules: [19, 76]
-    Create 200 Prometheuses: [51, 52]
-    600 patches of their status: [20, 88]
-    Create 150 Deployments: [80, 146]
-    300 applies of unchanged Deployments: [22, 132]
-    20 lists of the rules: [11, 162]
-    12 lists of the CRDs: [9, 183]
+    Install 10 CRDs: [70, 186]
+    Apply them unchanged: [72, 156]
+    First OpenAPI v3, 2 documents: [10, 5]
+    First OpenAPI v2 as protobuf: [9, 122]
+    Create 200 PrometheusRules: [32, 55]
+    Dry-run apply of those rules: [16, 69]
+    Create 200 Prometheuses: [65, 27]
+    600 patches of their status: [16, 64]
+    Create 150 Deployments: [54, 75]
+    300 applies of unchanged Deployments: [32, 84]
+    20 lists of the rules: [9, 136]
+    12 lists of the CRDs: [9, 121]
 pods:
   title: 15,000 pods on 500 nodes (lower is better)
   command: pods
-  commit: 0487bc46
+  commit: 07989f3e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: one round on a busy host
+  conditions: one round on an idle host
   rows:
-    Control-plane memory before, MB: [143, 456]
-    Control-plane memory after, MB: [422, 1984]
-    List all pods as JSON, s: [0.31, 2.5]
-    List one node's pods, ms: [2.5, 8.2]
-    Restart until all are listed, s: [2.5, 7.4]
+    Control-plane memory before, MB: [155, 461]
+    Control-plane memory after, MB: [434, 1965]
+    List all pods as JSON, s: [0.18, 1.47]
+    List one node's pods, ms: [1.5, 5.7]
+    Restart until all are listed, s: [1.6, 4.6]
 sched:
   title: Pods bound per second (higher is better)
   command: sched ARGS="--rounds=1 --pods=1000 --nodes=500"
-  commit: 0487bc46
+  commit: 07989f3e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: one round on a busy host
+  conditions: one round on an idle host
   rows:
-    1000 pods, 500 nodes: [498, 218]
-    With zone spread: [672, 235]
-    With spread and anti-affinity: [474, 199]
+    1000 pods, 500 nodes: [506, 235]
+    With zone spread: [457, 184]
+    With spread and anti-affinity: [409, 151]
 controllers:
   title: Deployment of 500 pods, seconds (lower is better)
   command: controllers ARGS="--rounds=1 --pods=500"
-  commit: 0487bc46
+  commit: 07989f3e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: one round on a busy host
+  conditions: one round on an idle host
   rows:
-    Create: [3.5, 7.4]
-    Rolling update: [5.0, 11.9]
-    Delete: [2.3, 6.8]
+    Create: [3.3, 5.1]
+    Rolling update: [5.8, 9.5]
+    Delete: [2.8, 6.3]
 store:
   title: Datastore operations per second (higher is better)
   command: store ARGS="--seconds=0.5 --keys=0"
-  commit: 0487bc46
+  commit: 07989f3e
   peer: etcd 3.5.16
-  conditions: medians of three rounds on a busy host
+  conditions: medians of three rounds on an idle host
   rows:
-    1 member, put, 1 client: [400, 510]
-    1 member, put, 100 clients: [8211, 5443]
-    1 member, transaction, 100 clients: [6485, 5589]
-    1 member, get, 16 clients: [6938, 8699]
-    1 member, get, 100 clients: [9234, 8403]
-    1 member, 500 keys, 16 clients: [553, 335]
-    1 member, events, 200 watchers: [106071, 47352]
-    3 members, put, 1 client: [494, 426]
-    3 members, put, 100 clients: [7097, 4341]
-    3 members, transaction, 100 clients: [5757, 4174]
-    3 members, get, 16 clients: [3044, 4462]
-    3 members, get, 100 clients: [10627, 10263]
-    3 members, 500 keys, 16 clients: [530, 349]
-    3 members, events, 200 watchers: [156861, 59088]
+    1 member, put, 1 client: [2086, 1713]
+    1 member, put, 100 clients: [15324, 11036]
+    1 member, transaction, 100 clients: [13732, 9933]
+    1 member, get, 16 clients: [10112, 11813]
+    1 member, get, 100 clients: [13299, 16424]
+    1 member, 500 keys, 16 clients: [693, 378]
+    1 member, events, 200 watchers: [224351, 84061]
+    3 members, put, 1 client: [692, 737]
+    3 members, put, 100 clients: [9338, 5234]
+    3 members, transaction, 100 clients: [6444, 4147]
+    3 members, get, 16 clients: [4390, 5600]
+    3 members, get, 100 clients: [12841, 12356]
+    3 members, 500 keys, 16 clients: [522, 333]
+    3 members, events, 200 watchers: [169472, 69093]
 cores:
   title: Requests per second on simulated cores (higher is better)
   command: cores
@@ -132,33 +132,33 @@ large:
 idle:
   title: Idle control plane after its start (lower is better)
   command: idle
-  commit: a8f9447a
+  commit: 07989f3e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: only its first one-minute sample, both sides at once, at normal priority on a busy host
+  conditions: one sample of a minute, beside five idle nodes
   rows:
-    CPU, % of a core: [0.2, 3.7]
-    Memory, MB: [145, 471]
-    Disk writes, MB per hour: [2.5, 61]
-    Disk flushes per hour: [480, 7379]
+    CPU, % of a core: [0.25, 3.98]
+    Memory, MB: [139, 473]
+    Disk writes, MB per hour: [3.7, 61]
+    Disk flushes per hour: [600, 7200]
 idle-after-use:
   title: Idle control plane after use (lower is better)
   command: idle
-  commit: 29a472c5
-  peer: Kubernetes 1.36.2 and etcd 3.6
-  conditions: an older run, possibly with compiled modules
+  commit: 07989f3e
+  peer: Kubernetes 1.34.3 and etcd 3.5.16
+  conditions: one sample of a minute, beside five idle nodes
   rows:
-    CPU after use, % of a core: [0.17, 3.83]
-    Memory after use, MB: [239, 857]
+    CPU after use, % of a core: [0.28, 5.28]
+    Memory after use, MB: [235, 967]
 kubelet:
   title: Kubelet, seconds (lower is better)
   command: kubelet ARGS="--rounds=1 --only=few"
-  commit: 0487bc46
+  commit: 07989f3e
   peer: kubelet 1.34.3 on containerd 1.6.20
-  conditions: medians of five single pods and three batches on a busy host
+  conditions: medians of five single pods and three batches on an idle host
   rows:
-    Start 1 pod: [0.27, 0.99]
-    Start 20 pods: [2.47, 5.38]
-    Delete 20 pods: [1.63, 4.96]
+    Start 1 pod: [0.16, 0.98]
+    Start 20 pods: [1.92, 3.91]
+    Delete 20 pods: [1.39, 3.19]
 full-node:
   title: Kubelet of a full node (lower is better)
   command: kubelet

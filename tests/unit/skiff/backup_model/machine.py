@@ -2,6 +2,7 @@
 
 import asyncio
 import tempfile
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field, replace
@@ -65,7 +66,7 @@ class BackupMachine(RuleBasedStateMachine):
         #: By volume, the date at which its PVC got another.
         self.replaced: dict[str, int] = {}
         #: By schedule, those of them whose replacement one of its backups has seen.
-        self.noticed: dict[str, set[str]] = {}
+        self.noticed: dict[str, set[str]] = defaultdict(set)
         self.last_step = -DAY
         self.has_forgeries = False
 
@@ -141,7 +142,7 @@ class BackupMachine(RuleBasedStateMachine):
             schedule.grace.append((schedule.applied, doomed, backups[-1].moment + WEEK))
         schedule.applied = schedule.policy
         schedule.unsettled -= 1
-        noticed, existing = self.noticed.setdefault(name, set()), backups[-1].claims.values()
+        noticed, existing = self.noticed[name], backups[-1].claims.values()
         noticed |= {volume for volume in self.replaced for backup in backups if backup.claims.get(volume) in existing}
         recent = [volume for volume in noticed if 0 <= date - self.replaced[volume] < WEEK]
         reasons = {

@@ -3,7 +3,7 @@
 import asyncio
 import tempfile
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -60,6 +60,8 @@ class BackupMachine(RuleBasedStateMachine):
         #: Oldest first.
         self.retained: list[Backup] = []
         self.vanished: list[Backup] = []
+        #: Those of them that, at some time, neither the API nor a later backup in their repository knew of.
+        self.unrecorded: set[str] = set()
         #: The snapshots that this cluster must leave alone, and those that it may leave.
         self.foreign: set[str] = set()
         self.abandoned: set[str] = set()
@@ -305,6 +307,15 @@ class BackupMachine(RuleBasedStateMachine):
         """Returns the vanished backups whose contents are still known."""
         return [backup for backup in self.vanished if f"{MANIFESTS}/{backup.id}" in self.cluster.client.objects]
 
+    def excuse_unrecorded_losses(self, reported: Collection[str]) -> None:
+        """If a restored datastore names such a backup again, nothing tells its loss from its expiry."""
+        for lost in list(self.vanished):
+            if lost not in self.missed():
+                if not any(b.repository == lost.repository and b.moment > lost.moment for b in self.retained):
+                    self.unrecorded.add(lost.id)
+            elif lost.id in self.unrecorded and lost.id not in reported:
+                self.vanished.remove(lost)
+
     def copies(self, claim: str) -> list[Copy]:
         found = [copy for backup in self.retained for copy in backup.copies]
         found += [replace(copy, is_lost=True) for backup in self.missed() for copy in backup.copies]
@@ -405,6 +416,7 @@ class BackupMachine(RuleBasedStateMachine):
         listed = [manifest.id for manifest in backups.list() if manifest.clusterId == "own"]
         assert listed == [backup.id for backup in self.retained], "the list differs from the true backups and order"
         assert self.foreign <= self.storage.ids(), "removed snapshots that are not its own"
+        self.excuse_unrecorded_losses(backups.missed("own"))
         assert {backup.id for backup in self.missed()} <= backups.missed("own").keys(), "a loss is not reported"
         for claim in CLAIMS:
             self.default_failover(backups, claim)

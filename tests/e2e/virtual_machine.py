@@ -14,9 +14,11 @@ from pathlib import Path
 from typing import Self
 
 from tests.e2e.cluster import NODE_IP, Cluster, eventually, log
+from tests.support.hosts.guest import check_console
 
 #: What tests/vm/disk.sh has made. Its name ends with the processor.
 DISK = Path(os.environ.get("SKIFF_TEST_VM", "")).absolute()
+CONSOLE = DISK / "console.log"
 ACCEL = os.environ.get("ACCEL", "tcg")
 #: Ports of this host that lead to the machine's.
 SSH, API = 16022, 16444
@@ -35,7 +37,7 @@ def qemu() -> list[str]:
     forwards = "".join(f",hostfwd=tcp:127.0.0.1:{here}-{NODE_IP}:{there}" for here, there in ((SSH, 22), (API, 6443)))
     return [
         *(*program, "-accel", "tcg,thread=multi" if ACCEL == "tcg" else ACCEL, "-cpu", kind, "-smp", "2", "-m", "5000"),
-        *("-nodefaults", "-display", "none", "-serial", "file:console.log", "-nic", network + forwards),
+        *("-nodefaults", "-display", "none", "-serial", f"file:{CONSOLE.name}", "-nic", network + forwards),
         *("-kernel", "kernel", "-initrd", "initrd", "-append", boot, "-device", "virtio-rng-pci"),
         *("-drive", "file=disk.img,format=raw,if=virtio,snapshot=on"),
     ]
@@ -80,6 +82,8 @@ class Machine(Cluster):
         """Waits for a boot whose identity is not `before`, and returns its own."""
 
         def boot() -> str:
+            assert self.process is not None and self.process.poll() is None, "QEMU has exited"
+            check_console("the VM", CONSOLE.read_text(errors="replace"))
             result = self.inside("cat /proc/sys/kernel/random/boot_id", check=False)
             return "" if result == before else result
 
@@ -87,6 +91,7 @@ class Machine(Cluster):
 
     def boot(self) -> None:
         if self.process is None:
+            CONSOLE.write_text("")  # it is read before QEMU truncates it
             self.process = subprocess.Popen(qemu(), cwd=DISK)
             self.booted()
 

@@ -63,6 +63,13 @@ class GuestKernelError(RuntimeError):
     """A guest's kernel has crashed. That is the harness's failure, so no wait retries it."""
 
 
+def check_console(name: str, console: str) -> None:
+    """Raises GuestKernelError if a guest's console output shows that its kernel has crashed."""
+    if failure := _KERNEL_FAILURE.search(console):
+        excerpt = console[max(failure.start() - 2000, 0) : failure.end() + 3000]
+        raise GuestKernelError(f"the test harness has failed: the kernel of {name} crashed\n{excerpt}")
+
+
 @dataclass(frozen=True)
 class GuestSpec:
     memory_mib: int = 2048
@@ -232,10 +239,7 @@ class Guest(Host):
         return self._console.read_text(errors="replace")
 
     def check_kernel(self) -> None:
-        console = self.console()
-        if failure := _KERNEL_FAILURE.search(console):
-            excerpt = console[max(failure.start() - 2000, 0) : failure.end() + 3000]
-            raise GuestKernelError(f"the test harness has failed: the kernel of {self.name} crashed\n{excerpt}")
+        check_console(self.name, self.console())
 
     def login_command(self, *words: str | Path) -> list[str]:
         """Returns a command line that runs `words` as the ordinary user."""

@@ -232,7 +232,7 @@ links:
   - files: {versions/1/code: two}
 
 brackets:
-  reported: {before: [1, 43], messages: [matched nothing]}
+  reported: {before: [1, 39], messages: [matched nothing]}
   steps:
   - files: {"arr[0].txt": x, Dockerfile: "FROM scratch\nCOPY arr[[]0].txt /"}
 
@@ -328,7 +328,7 @@ labels-and-targets:
   - build: --target nothing .
 
 secret-and-cache:
-  reported: {before: [1, 39], messages: [removes mount targets], paths: [/run/secrets]}
+  reported: {before: [1, 41], messages: [leaves their parents], paths: [/run/secrets]}
   steps:
   - files:
       token: one
@@ -366,7 +366,7 @@ newer-syntax:
 # Projects in the shape that these tools generate. Scripts in the base images stand in for pip, uv and go.
 
 docker-init:
-  reported: {before: [1, 39], messages: [removes mount targets], paths: [/root/.cache]}
+  reported: {before: [1, 41], messages: [leaves their parents], paths: [/root/.cache]}
   steps:
   - files:
       base/python: "#!/bin/sh\ncp $5 /installed && touch /root/.cache/pip/x && cat /proc/sys/kernel/random/uuid > /random"
@@ -394,7 +394,7 @@ docker-init:
   - files: {requirements.txt: flask==2}
 
 uv:
-  reported: {before: [1, 39], messages: [removes mount targets], paths: [/root/.cache]}
+  reported: {before: [1, 41], messages: [leaves their parents], paths: [/root/.cache]}
   steps:
   - files:
       base/uv: "#!/bin/sh\nmkdir -p .venv && cat uv.lock pyproject.toml > .venv/installed$# && cat /proc/sys/kernel/random/uuid > /random$#"
@@ -572,7 +572,7 @@ start-command:
   - build: --target debug .
 
 monorepo:
-  reported: {before: [1, 39], messages: [leaves their parents], paths: [/root/.cache]}
+  reported: {before: [1, 41], messages: [leaves their parents], paths: [/root/.cache]}
   steps:
   - files:
       shared/lib: one

@@ -44,6 +44,7 @@ class ContextCopy:
         names = [name for name in posixpath.normpath(f"/{pattern}").split("/") if name]
         with _opened(str(self._source), None) as root:
             paths = self._add_children(root, "", names, links)
+            _copy_times(os.stat(root), self.directory)
         return paths if names else [".", *paths]
 
     def resolve(self, path: str) -> str | None:
@@ -133,6 +134,7 @@ class ContextCopy:
             target = os.readlink(name, dir_fd=parent)
             with suppress(FileExistsError):
                 copy.symlink_to(target)
+                _copy_times(status, copy)
             if names:
                 paths += self.add(posixpath.join(directory, target, *names[1:]), links + 1)
         elif not stat.S_ISREG(status.st_mode):
@@ -158,6 +160,11 @@ def _opened(name: str, parent: int | None) -> Iterator[int]:
         yield descriptor
     finally:
         os.close(descriptor)
+
+
+def _copy_times(source: os.stat_result, copy: Path) -> None:
+    """Keeps the cache usable: buildah before 1.42 includes modification times in the checksum of mounted files."""
+    os.utime(copy, ns=(source.st_atime_ns, source.st_mtime_ns), follow_symlinks=False)
 
 
 def _copy_attributes(source: int, copy: Path) -> None:

@@ -12,6 +12,7 @@ import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
 from typing import NamedTuple, Protocol
 
 from apimachinery import Obj
@@ -335,11 +336,16 @@ class Rewriter:
             if name == "--mount":
                 mount = parse_mount(value)
                 checksums += self._prepare_mount(stage, instruction, mount)
-                targets += [mount["target"]] if "target" in mount else []
+                if "target" in mount:
+                    targets.append(mount["target"])
+                elif mount["type"] == "secret" and "id" in mount:
+                    targets.append(f"/run/secrets/{mount['id']}")
                 value = _format_mount(instruction, mount)
             flags.append((name, value))
         if targets and self._buildah < versions.KEEPS_MOUNT_TARGETS:
             self._report_removed_paths(instruction, targets)
+        elif self._buildah < versions.REMOVES_MOUNT_PARENTS:
+            self._report_leftover_parents(stage, instruction, targets)
         if checksums:
             stage.add_cache_key(checksums)
         stage.lines.append(str(replace(instruction, flags=_format_flags(flags))))
@@ -354,6 +360,13 @@ class Rewriter:
             removed.append(target if f"/{rest}" == target else f"/{rest} in place of {target}")
         effect = f"removes mount targets from the image, and leaves their parents: {', '.join(removed)}"
         self._warn(instruction, f"{effect}. If the image needs one of these, mount elsewhere")
+
+    def _report_leftover_parents(self, stage: _Stage, instruction: Instruction, targets: list[str]) -> None:
+        """Warns of the targets' parents, except the working directory and its parents, which exist anyway."""
+        parents = {posixpath.dirname(target) for target in targets}
+        if leftover := sorted(path for path in parents if not PurePosixPath(stage.workdir).is_relative_to(path)):
+            effect = f"creates missing mount targets, and leaves their parents in the image: {', '.join(leftover)}"
+            self._warn(instruction, f"{effect}. If their owner matters, create them in an earlier step")
 
     def _prepare_mount(self, stage: _Stage, instruction: Instruction, mount: dict[str, str]) -> list[str]:
         """Adapts the options of a mount in place, and returns the checksums of the files that it shows."""

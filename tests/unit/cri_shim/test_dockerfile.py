@@ -29,16 +29,24 @@ def requested_images(directory: Path, text: str, *flags: str) -> set[str]:
     return names
 
 
-def test_an_old_buildah_does_not_empty_the_image_or_remove_another_path_in_silence() -> None:
-    def warnings(target: str, version: tuple[int, int] = (1, 28)) -> list[str]:
-        inputs = cast(Any, SimpleNamespace(is_context=lambda _: False, image=lambda *_: BaseImage("id", {})))
-        text = f"FROM base\nRUN --mount=type=tmpfs,target={target} true"
-        return Rewriter(inputs, version, {}, {}, "/home/me/builds").rewrite(text).warnings
+def mount_warnings(mount: str, version: tuple[int, int]) -> list[str]:
+    inputs = cast(Any, SimpleNamespace(is_context=lambda _: False, image=lambda *_: BaseImage("id", {})))
+    text = f"FROM base\nWORKDIR /srv/app\nRUN --mount={mount} true"
+    return Rewriter(inputs, version, {}, {}, "/home/me/builds").rewrite(text).warnings
 
+
+def test_an_old_buildah_does_not_empty_the_image_or_remove_another_path_in_silence() -> None:
     with pytest.raises(ValueError, match="a mount at /home/me, after which the image is empty"):
-        warnings("/home/me")
-    assert "/app in place of /home/app" in warnings("/home/app")[0]
-    assert not warnings("/home/me", (1, 43))
+        mount_warnings("type=tmpfs,target=/home/me", (1, 28))
+    assert "/app in place of /home/app" in mount_warnings("type=tmpfs,target=/home/app", (1, 28))[0]
+    assert not mount_warnings("type=tmpfs,target=/home/me", (1, 43))
+
+
+def test_directories_that_buildah_1_39_may_leave_are_named() -> None:
+    assert ": /home/app/.cache." in mount_warnings("type=cache,target=/home/app/.cache/pip", (1, 39))[0]
+    assert ": /run/secrets." in mount_warnings("type=secret,id=token", (1, 39))[0]
+    for target in ("/cache", "/srv/cache", "cache"):
+        assert not mount_warnings(f"type=cache,target={target}", (1, 39))
 
 
 def test_the_images_that_a_dockerfile_needs(tmp_path: Path) -> None:
@@ -171,3 +179,16 @@ def test_the_cache_key_of_files_depends_on_all_but_their_time(tmp_path: Path, ch
         case "time":
             os.utime(file, (1, 1))
     assert (digest("after") == before) == (change == "time")
+
+
+def test_a_copy_of_the_context_keeps_the_modification_times_that_buildah_1_39_hashes(tmp_path: Path) -> None:
+    context = tmp_path / "context"
+    (context / "src").mkdir(parents=True)
+    (context / "src/main").write_text("one")
+    (context / "src/link").symlink_to("main")
+    times = {".": 1000, "src": 2000, "src/main": 3000, "src/link": 4000}
+    for name, seconds in times.items():
+        os.utime(context / name, (0, seconds), follow_symlinks=False)
+    copy = ContextCopy(context, tmp_path / "copy", IgnoreRules(""), tmp_path)
+    copy.add("src/link")
+    assert {name: (copy.directory / name).lstat().st_mtime for name in copy.add(".")} == times

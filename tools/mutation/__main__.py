@@ -7,7 +7,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 import tomllib
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -47,8 +46,8 @@ def read_results(file: Path) -> dict[Mutant, str | None]:
     return {Mutant(**fields): killer for fields, killer in map(json.loads, lines)}
 
 
-def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], deadline: float) -> str:
-    """Returns lines for `read_results`: fewer than `mutants` if pytest failed or `deadline` passed."""
+def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], seconds: float) -> str:
+    """Returns lines for `read_results`: fewer than `mutants` if pytest failed or `seconds` passed."""
     output = RESULTS / "sandbox"
     output.mkdir(exist_ok=True)
     (output / "mutants.json").write_text(json.dumps([asdict(mutant) for mutant in mutants]))
@@ -62,20 +61,21 @@ def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], dea
         "not long and not root",
     ]
     try:
-        subprocess.run([*command, *tests], timeout=deadline - time.monotonic(), stdin=subprocess.DEVNULL)
+        subprocess.run([*command, *tests], timeout=seconds, stdin=subprocess.DEVNULL)
     except subprocess.TimeoutExpired:
         print("the time limit has passed; continue with --resume")
     return (output / "results.jsonl").read_text()
 
 
-def run_group(name: str, group: dict[str, Any], tree: Path, deadline: float) -> bool:
+def run_group(name: str, group: dict[str, Any], tree: Path, seconds: float) -> bool:
     """Tests the mutants that are not recorded as killed. Returns whether the group reached its minimum score."""
     record = RESULTS / f"{name}.jsonl"
     mutants = generate_mutants(tree, group["targets"])
     earlier = read_results(record)
     pending = [mutant for mutant in mutants if not earlier.get(mutant)]
+    pending.sort(key=lambda mutant: mutant in earlier)  # survivors are slowest, and would use up the time again
     tests = [f"tests/unit/{path}" for path in group["tests"]]
-    lines = run_mutants(tree, pending, tests, deadline)
+    lines = run_mutants(tree, pending, tests, seconds)
     with record.open("a") as file:
         file.write(lines)
     results = read_results(record)
@@ -93,20 +93,20 @@ def main() -> int:
     groups = tomllib.loads(Path("tests/mutation.toml").read_text())
     parser = argparse.ArgumentParser(prog="python -m tools.mutation", description=__doc__)
     parser.add_argument("groups", nargs="*", default=list(groups), help=f"default: {' '.join(groups)}")
-    parser.add_argument("--minutes", type=float, default=60, help="the time limit (default: 60)")
+    parser.add_argument("--minutes", type=float, default=60, help="the time limit of each group (default: 60)")
     parser.add_argument("--resume", action="store_true", help="skip the mutants that an earlier run killed")
     arguments = parser.parse_args()
     if unknown := set(arguments.groups) - set(groups):
         parser.error(f"no group {min(unknown)}; choose from {', '.join(groups)}")
     os.nice(5)
-    deadline = time.monotonic() + 60 * arguments.minutes
+    seconds = 60 * arguments.minutes
     RESULTS.mkdir(parents=True, exist_ok=True)
     if not arguments.resume:
         for name in arguments.groups:
             (RESULTS / f"{name}.jsonl").unlink(missing_ok=True)
     with tempfile.TemporaryDirectory(dir=RESULTS) as tree:
         copy_tree(Path(tree))
-        failed = [name for name in arguments.groups if not run_group(name, groups[name], Path(tree), deadline)]
+        failed = [name for name in arguments.groups if not run_group(name, groups[name], Path(tree), seconds)]
     print(f"Survivors: {RESULTS}/GROUP.txt. Failed groups: {', '.join(failed) or 'none'}.")
     return 1 if failed else 0
 

@@ -82,7 +82,8 @@ class Machine(Cluster):
         """Waits for a boot whose identity is not `before`, and returns its own."""
 
         def boot() -> str:
-            assert self.process is not None and self.process.poll() is None, "QEMU has exited"
+            assert self.process is not None
+            assert self.process.poll() is None, "QEMU has exited"
             check_console("the VM", CONSOLE.read_text(errors="replace"))
             result = self.inside("cat /proc/sys/kernel/random/boot_id", check=False)
             return "" if result == before else result

@@ -182,6 +182,9 @@ def test_kube_state_metrics(trial: Trial) -> None:
     image = container["image"]
     trial.built(image, "kube-state-metrics/bin/kube-state-metrics", destination="")
     trial.apply(*objects)
+    # A hash of its UID assigns a pod to a shard, so with few pods a shard often has none.
+    gated = {"schedulingGates": [{"name": "never"}], "containers": [{"name": "main", "image": image}]}
+    trial.apply(*({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"p{n}"}, "spec": gated} for n in range(40)))
     in_namespace = ("-n", "kube-system")
 
     def pods() -> list[int]:

@@ -1,11 +1,13 @@
 """A node promotes, retires and drops exactly the copies that it is told to."""
 
 import errno
+import os
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
+from contracts.local_path_volumes import ALL_COPIES
 from contracts.volume_records import (
     LIVE,
     REPLICA,
@@ -13,23 +15,28 @@ from contracts.volume_records import (
     Copy,
     DiskReport,
     DiskState,
+    Repair,
     Replica,
     VolumeRecord,
     parse_reports,
 )
-from kubelet.volumes import volume_copies
-from kubelet.volumes.local_path_store import DIVERGED, MIGRATED, REPLACED, LocalPathVolumeStore
+from kubelet.volumes import replica_journal, volume_copies
+from kubelet.volumes.local_path_store import DIVERGED, IMPORTED, MIGRATED, REPLACED, LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes.replica_journal import Journal
+from kubelet.volumes.tree_updates import Plan
 from kubelet.volumes.volume_copies import VolumeCopies
 from tests.support.storage_agents import StorageHost
 
-OLD, NEW, RESTORED = "replica.1.5", "replica.1.6", "restored.1.2"
+OLD, NEW, UPDATED, RESTORED = "replica.1.5", "replica.1.6", "replica.1.7", "restored.1.2"
+HELD = VolumeRecord(1, repair=Repair("a" * 16))
 
 
 @pytest.fixture
 def copies(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> VolumeCopies:
     """A live copy of generation 1, and three others. Each has its first name in a file."""
     monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr(volume_copies, "sync_filesystem", lambda _: None)
+    for module in (volume_copies, replica_journal):
+        monkeypatch.setattr(module, "sync_filesystem", lambda _: None)
     copies = VolumeCopies(LocalPathVolumeStore(tmp_path), "pvc-1")
     for name in (LIVE, OLD, NEW, RESTORED):
         directory = copies.live if name == LIVE else copies.directory / name
@@ -183,3 +190,81 @@ def test_copies_are_private_and_never_below_a_missing_mount(tmp_path: Path) -> N
         assert store.copies.stat().st_mode & 0o77 == 0
     with pytest.raises(FileNotFoundError), VolumeCopies(LocalPathVolumeStore(tmp_path / "disk"), "pvc-1").lock("state"):
         pass
+
+
+def kept_reasons(copies: VolumeCopies) -> set[str]:
+    """Returns the kinds of this volume's trash entries that only their owner purges."""
+    entries = (TrashedVolume(0, reason, copies.volume, Path()) for reason in (DIVERGED, REPLACED, IMPORTED))
+    return {entry.reason for entry in entries if volume_copies.is_kept(copies._store, entry)}
+
+
+def test_the_trash_is_kept_while_the_live_copy_may_need_repair(copies: VolumeCopies) -> None:
+    copies.mark_held(HELD, True)
+    assert kept_reasons(copies) == {DIVERGED, REPLACED}
+    copies.mark_held(HELD, False)
+    assert kept_reasons(copies) == {DIVERGED}
+    copies.state_file.write_text("damaged")
+    assert kept_reasons(copies) == {DIVERGED, REPLACED}
+
+
+def test_a_hold_stays_with_its_data(copies: VolumeCopies) -> None:
+    copies.promote(VolumeRecord(2, RESTORED, repair=HELD.repair), "", 0)
+    assert changes(copies) == {RESTORED: LIVE, LIVE: DIVERGED}
+    with pytest.raises(OSError, match="has changed"):
+        copies.mark_held(VolumeRecord(2, repair=Repair("b" * 16)), False)
+    copies.promote(VolumeRecord(3, LIVE), "", 0)
+    assert copies.is_held()
+    copies.promote(VolumeRecord(4, NEW), "", 0)
+    assert not copies.is_held()
+
+
+def commit_update(copies: VolumeCopies) -> None:
+    """Leaves an update from NEW to UPDATED, as a transfer does that is killed after its commit."""
+    copies.journal.directory.mkdir()
+    copies.journal.prepare(Plan(), reserved_bytes=1, reserved_inodes=0)
+    Journal.commit(copies._store.copies, {copies.volume: (NEW, UPDATED)})
+
+
+def test_a_committed_update_is_reported_and_can_be_promoted(copies: VolumeCopies) -> None:
+    commit_update(copies)
+    assert copies.report().copies == (OLD, UPDATED, RESTORED)
+    copies.promote(VolumeRecord(2, UPDATED), "", 0)
+    assert changes(copies) == {NEW: LIVE, LIVE: DIVERGED, OLD: "removed"}
+
+
+def test_a_committed_update_is_completed_although_that_of_another_volume_fails(copies: VolumeCopies) -> None:
+    commit_update(copies)
+    damaged = VolumeCopies(copies._store, "pvc-0").journal.directory
+    damaged.mkdir(parents=True)
+    (damaged / "header").touch()
+    with pytest.raises(OSError, match="pvc-0/update is damaged"):
+        volume_copies.remove_abandoned_work(copies._store)
+    assert changes(copies) == {NEW: UPDATED}
+
+
+@pytest.mark.parametrize(("dropped", "is_abandoned"), [(UPDATED, True), (ALL_COPIES, True), (RESTORED, False)])
+def test_a_failing_update_is_abandoned_only_with_its_replica(
+    copies: VolumeCopies, dropped: str, is_abandoned: bool
+) -> None:
+    commit_update(copies)
+    (copies.journal.directory / "plan").write_bytes(b"")
+    with copies.lock("transfer"):
+        assert not copies.drop([dropped], 0)
+    assert changes(copies) == {}
+    assert copies.drop([dropped], 0)
+    assert (changes(copies)[NEW] == "removed") == is_abandoned
+
+
+@pytest.mark.parametrize(("is_old", "is_disk_low"), [(False, False), (True, False), (False, True)])
+@pytest.mark.parametrize("has_work", [False, True])
+def test_a_partial_copy_stays_until_it_is_old_or_the_disk_is_low(
+    copies: VolumeCopies, monkeypatch: pytest.MonkeyPatch, is_old: bool, is_disk_low: bool, has_work: bool
+) -> None:
+    monkeypatch.setattr(copies._store, "is_disk_low", lambda: is_disk_low)
+    copies.partial.mkdir()
+    if has_work:
+        copies.work.mkdir()
+    if is_old:
+        os.utime(copies.partial, (0, 0))
+    volume_copies.remove_abandoned_work(copies._store)
+    assert copies.partial.exists() != (is_old or is_disk_low)

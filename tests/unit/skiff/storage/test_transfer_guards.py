@@ -262,3 +262,19 @@ async def test_a_failover_deletes_the_lost_nodes_pods_without_contacting_it(
     monkeypatch.setattr(volume_pods, "delete_misplaced", delete := AsyncMock())
     assert await fake.apply(fake.spec("Failover")) == []
     assert delete.call_args.args[2] == "a"
+
+
+@pytest.mark.parametrize("reason", ["declared off", "overdue", "requested"])
+async def test_a_replica_leaves_its_absent_node_only_for_a_reason(
+    fake: FakeCluster, monkeypatch: pytest.MonkeyPatch, reason: str
+) -> None:
+    await fake.apply(fake.spec("Replicate", "b"))
+    fake.lose("b", is_declared_off=False)
+    with pytest.raises(CommandError, match="not Ready"):
+        await fake.apply(fake.spec("Replicate"))
+    fake.lose("b", is_declared_off=reason == "declared off")
+    if reason == "overdue":
+        monkeypatch.setattr("skiff.storage.preparation.REPLICA_NODE_GRACE_SECONDS", -1)
+    await fake.apply(fake.spec("Replicate", "c" if reason == "requested" else ""))
+    assert (replica := fake.volume().record.replica)
+    assert replica.node == "c"

@@ -12,7 +12,8 @@ import msgspec
 import pytest
 
 from apimachinery import Obj
-from contracts.storage_operations import TRANSFERS, VolumeTransfer, manifest
+from contracts.storage_operations import TRANSFERS, Phase, VolumeTransfer, manifest
+from contracts.volume_records import Hold
 from contracts.volume_restores import RESTORES, ReplacedVolume, RestoreSpec, VolumeRestore
 from contracts.volumes import VOLUMES
 from skiff.backup import copy_choice, namespace_phases
@@ -21,7 +22,7 @@ from skiff.backup.restore_context import RestoreContext, SavedVolume
 from skiff.errors import CommandError
 from skiff.storage import transfer, volume_restore
 from skiff.storage.operation import ClaimedOperation
-from tests.unit.skiff.storage.fake_cluster import FakeCluster, KilledError
+from tests.unit.skiff.storage.fake_cluster import NAMES, FakeCluster, KilledError
 
 PRESENT = ReplacedVolume("pvc-1")
 BACKUP = "0123456789ab"
@@ -121,6 +122,21 @@ async def test_a_failed_download_leaves_no_volume_or_pvc(site: Site, monkeypatch
     monkeypatch.setattr("skiff.backup.volume_data.extract", Mock(side_effect=CommandError("the NAS is off")))
     await site.check_rejected("the NAS is off", newName="copy")
     site.create_objects.assert_not_called()
+
+
+@pytest.mark.parametrize("record", [{"hold": Hold.NONE}, {"transfer": "other/1/1"}])
+async def test_a_failure_leaves_a_volume_that_another_transfer_fills(
+    site: Site, monkeypatch: pytest.MonkeyPatch, record: Obj
+) -> None:
+    async def lose_the_race(operation: ClaimedOperation[VolumeTransfer], _backups: object) -> None:
+        site.set_record(operation.object.spec.volumes[0].name, **record)
+        await operation.write(phase=Phase.FAILED)
+        raise CommandError("another transfer has the volume")
+
+    monkeypatch.setattr(transfer, "coordinate", lose_the_race)
+    status = await site.restore(newName="copy")
+    assert status["phase"] == "Failed"
+    assert len(await site.volumes()) == len(NAMES) + 1
 
 
 async def test_a_failure_after_the_transfer_is_incomplete(site: Site) -> None:

@@ -29,12 +29,14 @@ settings.register_profile(
 settings.load_profile("skiff")
 
 # A command that names no directory must neither see nor change the cluster that a developer has on this host.
-os.environ["SKIFF_STATE_DIR"] = "/proc/no-cluster"
 _HOST_RECORDS = tempfile.TemporaryDirectory(prefix="skiff-records-", ignore_cleanup_errors=True)
 os.environ["SKIFF_HOST_RECORD_DIR"] = _HOST_RECORDS.name
+# Not even root can create one in /proc. Other users need a writable parent, without which every command ends at once.
+os.environ["SKIFF_STATE_DIR"] = f"{'/proc' if os.access('/proc', os.W_OK) else _HOST_RECORDS.name}/no-cluster"
 
 # `make setup` installs a kubectl there if the host's is missing or outside the version skew.
 os.environ["PATH"] = os.pathsep.join((f"{sys.prefix}/kubectl", os.environ["PATH"], os.path.dirname(sys.executable)))
+os.environ["PATH"] += ":/usr/sbin:/sbin"  # on Debian, only root's has blkid
 
 #: Skips that are allowed in CI: they depend on the host's kernel and runtime.
 EXCUSED = ("this host has no", "this runc does not know")
@@ -67,6 +69,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         marker = item.get_closest_marker("timeout")
         seconds = marker.args[0] if marker else default
         item.add_marker(pytest.mark.timeout(seconds * TIMEOUT_FACTOR), append=False)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("root") and os.geteuid() != 0:
+        pytest.skip("needs root")
 
 
 @pytest.fixture(autouse=True)

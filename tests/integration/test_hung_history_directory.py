@@ -12,7 +12,7 @@ from skiff.commands import history_spool
 from skiff.node.config import settings
 from skiff.node.sandbox import ownership
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+pytestmark = pytest.mark.root
 
 
 def test_a_frozen_history_directory_is_left_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

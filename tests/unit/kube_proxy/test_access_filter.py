@@ -1,7 +1,6 @@
 """Who reaches pod IPs and cluster IPs: the controller's table in a real kernel, with real packets."""
 
 import asyncio
-import os
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -19,7 +18,7 @@ from kube_proxy.views import Node, ServiceCIDR
 from tests.support.hosts.host import Host, network_host
 from tests.support.safeguards import has_failed
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+pytestmark = pytest.mark.root
 PRIVATE = {"10.244.1.2", "fd00:244:0:1::2", "10.96.0.5", "fd00:96::5", "10.96.0.1"}
 PUBLISHED = {"192.168.1.1", "fd01::1"}
 NEW_CLUSTER = {"podAccessFrom": "none"}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 import struct
 import subprocess
@@ -18,7 +17,7 @@ from kube_proxy.nft import NftablesClient
 from tests.support.hosts.host import Host, network_host
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
+pytestmark = pytest.mark.root
 
 NODE, A, B = "10.244.1.1", "10.244.1.2", "10.244.1.3"
 MACS = {A: bytes.fromhex("020000000002"), B: bytes.fromhex("020000000003")}

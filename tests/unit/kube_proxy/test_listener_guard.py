@@ -1,7 +1,6 @@
 """Which sockets the kernel lets serve the ports of HAProxy and the DNS server."""
 
 import ctypes
-import os
 import select
 import socket
 from collections.abc import Iterator
@@ -17,7 +16,7 @@ from kube_proxy.rules.services import ServiceRules
 from tests.support.hosts.host import Host, network_host
 from tests.unit.kube_proxy import full_rulesets
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
+pytestmark = pytest.mark.root
 INGRESS, DNS = 10280, 10053
 DNS_UID, USER_UID = 60905, 4711
 

@@ -1,7 +1,6 @@
 """The kernel's notifications report removed rules, also after they have overflowed the socket."""
 
 import asyncio
-import os
 from contextlib import closing
 
 import pytest
@@ -11,7 +10,7 @@ from component_base.tasks import new_loop, wait_for_first
 from kube_proxy.nft import NftablesClient
 from tests.support.hosts.host import network_host
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
+pytestmark = pytest.mark.root
 TABLE = "add table ip ours; add chain ip ours fixed; add rule ip ours fixed accept"
 
 

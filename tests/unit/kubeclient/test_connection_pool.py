@@ -170,6 +170,7 @@ async def test_a_half_closed_connection_is_given_up_at_once() -> None:
             await asyncio.wait_for(send_request(client, timeout=None), 10.0)
 
 
+@pytest.mark.root  # some kernels let only root attach a filter to a TCP socket
 async def test_a_watch_notices_that_its_peer_has_lost_power(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody closes the connection then, and the client has nothing to send that would not be acknowledged."""
     sooner = {socket.TCP_KEEPIDLE: 1, socket.TCP_KEEPINTVL: 1, socket.TCP_USER_TIMEOUT: 1000}

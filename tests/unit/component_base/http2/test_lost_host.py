@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import subprocess
 
 import pytest
@@ -14,7 +13,7 @@ from component_base.rpc import Code, RpcError
 from tests.support.hosts.host import network_host
 from tests.unit.component_base.http2.test_calls import ClientAndServer, Handler, hosted
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
+pytestmark = pytest.mark.root
 
 
 async def _lose_the_network() -> list[Code]:

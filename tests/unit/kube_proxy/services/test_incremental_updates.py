@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 import re
 import subprocess
@@ -21,7 +20,7 @@ from kube_proxy.rules.services import ServiceRules
 from tests.support.hosts.host import Host, network_host
 from tests.unit.kube_proxy import full_rulesets
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
+pytestmark = pytest.mark.root
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import os
 import re
 import socket
 import struct
@@ -29,7 +28,7 @@ from kube_proxy.services.load_balancer_ips import ADDRESS_LABEL, LoadBalancerIPs
 from tests.support.hosts.host import Host, network_host
 from tests.unit.kube_proxy import full_rulesets
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
+pytestmark = pytest.mark.root
 
 NETWORK = NetworkConfig("node", cluster_cidr="10.244.0.0/16", pod_cidr="10.244.1.0/24", service_cidrs=("10.96.0.0/16",))
 NODE, POD, FREE_SERVICE_ADDRESS = "10.244.1.1", "10.244.1.2", "10.96.7.7"

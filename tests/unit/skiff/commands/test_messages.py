@@ -56,7 +56,16 @@ def test_ordinary_users_learn_whether_there_is_a_cluster(tmp_path: Path, monkeyp
 
 
 @pytest.mark.parametrize(
-    "command", ["doctor", "status", "backup create x", "certs renew", "token list", "image list", "up"]
+    "command",
+    [
+        "doctor",
+        "status",
+        "backup create x",
+        "certs renew",
+        "token list",
+        "image list",
+        pytest.param("up", marks=pytest.mark.root),
+    ],
 )
 def test_damaged_settings(tmp_path: Path, command: str) -> None:
     layout = Layout.of(tmp_path)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -17,7 +16,7 @@ from skiff.node.host import fallback_address
 from tests.support.hosts.host import Host, network_host
 from tests.support.manual_clock import ManualClock
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
+pytestmark = pytest.mark.root
 
 OURS, THEIRS = "192.0.2.10", "192.0.2.11"
 

@@ -1,6 +1,5 @@
 """Node IPs, CIDRs and firewall commands, on a host that is a network namespace."""
 
-import os
 from collections.abc import Iterator
 
 import pytest
@@ -14,7 +13,7 @@ from skiff.node.host import cidr_conflicts, node_ip, service_routes
 from tests.networks.firewall_programs import IPTABLES, NFTABLES
 from tests.support.hosts.host import Host, network_host
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
+pytestmark = pytest.mark.root
 NEW = ClusterSettings(node_name="n")
 LAN, VPN = "192.168.1.10", "100.64.0.2"
 

@@ -72,7 +72,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         items[:] = [item for item in items if item.get_closest_marker("pages") is None]
     for item in items:
         if "tests/e2e" in str(item.path):
-            item.add_marker(pytest.mark.root)
+            if item.path.name not in ("test_container.py", "test_container_cluster.py"):  # they need only an engine
+                item.add_marker(pytest.mark.root)
             if item.get_closest_marker("timeout") is None:
                 item.add_marker(pytest.mark.timeout(300))
 

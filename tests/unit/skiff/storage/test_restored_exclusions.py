@@ -31,6 +31,7 @@ async def restore(fake: FakeCluster, excluded: str, destination: str) -> list[st
     return await fake.apply(fake.spec("Restore", destination, snapshot="1"))
 
 
+@pytest.mark.root  # cp runs in its own namespaces
 @pytest.mark.parametrize("is_deleted", [False, True])
 async def test_each_volume_keeps_its_excluded_directory(fake: FakeCluster, is_deleted: bool) -> None:
     if is_deleted:

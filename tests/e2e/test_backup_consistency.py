@@ -194,8 +194,10 @@ def test_no_backup_that_is_marked_consistent_is_corrupt(site: Site, monkeypatch:
         mark, damage = site.round_trip(node, location)
         assert not (mark == "consistent" and damage)
         marks.append(mark)
+        # The backup of a database that has stopped proves nothing.
+        phases = kubectl(site.a, "get", "pods", "-A", "-ojsonpath={..phase}")
+        assert phases == b"Running Running Running", kubectl(site.a, "get", "events", "-A").decode()
     assert marks.count("consistent") >= 0.95 * COUNT
-    assert kubectl(site.a, "get", "pods", "-A", "-ojsonpath={..phase}") == b"Running Running Running"
     assert b"Unhealthy" not in kubectl(site.a, "get", "events", "-A")
     skiff(site.b, "backup", "verify", f"--repository={site.s3}")
 

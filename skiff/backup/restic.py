@@ -59,6 +59,8 @@ _SUMMARY = b'{"message_type":"summary"'
 _MISSING_PACK = r"(?m)^pack \w+: (does not exist|unexpected file size)"
 _RETRIES_MISSING_PACK = r"(?m)^Load\(<data/.* retrying .*(no such file or directory|key does not exist)"
 _WRONG_INDEX = rf"{_RETRIES_MISSING_PACK}|index/\S+: invalid data|Unknown blob \w{{64}}|id \S+ not found in repo"
+#: Three failed attempts take a few seconds. restic prints another line if a later one succeeds.
+_CANNOT_OPEN = rf"(?:{restic_output.CONFIG_RETRY}){{3}}\Z"
 _DENIED = r"Remove\(<.*(403|[Dd]enied|not permitted)"
 _NOT_REMOVED = rf"{_DENIED}|unable to remove"
 #: restic begins with the same words when access is denied or the network fails. The rest depends on the backend.
@@ -208,7 +210,7 @@ class Restic:
         except orjson.JSONDecodeError:
             raise ResticError(f"repository {self.access} cannot be listed: {_error_message(result)}") from None
         except ResticError as error:
-            if not create or "unable to open config file" not in str(error):
+            if not create or restic_output.NO_CONFIG not in str(error):
                 raise
         if self._directory:
             self._create_directory(self._directory)
@@ -217,7 +219,7 @@ class Restic:
         return []
 
     def _list_snapshots(self) -> subprocess.CompletedProcess[bytes]:
-        run = partial(self._run, "snapshots", "--json", "--no-lock")
+        run = partial(self._run, "snapshots", "--json", "--no-lock", abort_on=_CANNOT_OPEN)
         try:
             return run(timeout=CONNECT_SECONDS)
         except _TimeoutError:
@@ -525,6 +527,7 @@ class Restic:
         confinement = self._confinement(data, read_only="--no-lock" in arguments)
         written = [*data.targets, *([self.cache] if self.cache else [])]
         self._check_space(written)
+        errors = b""
         with volume_access.start(command, confinement, env=self._environment, stdout=stdout, stderr=pipe) as process:
             for _ in range(int(timeout / PROGRESS_SECONDS)):
                 try:
@@ -532,15 +535,18 @@ class Restic:
                     self._check_space(written)
                     return subprocess.CompletedProcess(command, process.returncode, output, errors)
                 except subprocess.TimeoutExpired as expired:
-                    if abort_on and re.search(abort_on.encode(), expired.stderr or b""):
+                    errors = expired.stderr or b""
+                    if abort_on and re.search(abort_on.encode(), errors):
                         process.send_signal(signal.SIGINT)
-                    if len(expired.output or b"") + len(expired.stderr or b"") > MAX_OUTPUT_BYTES:
+                    if len(expired.output or b"") + len(errors) > MAX_OUTPUT_BYTES:
                         process.kill()
                         raise ResticError(f"repository {self.access}: restic {arguments[0]} lists too much") from None
                     progress = restic_output.progress((expired.output or b"")[-4096:])
                     self._report(f"restic {arguments[0]}: {progress}")
             process.kill()
-        raise _TimeoutError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
+        hint = restic_output.last_lines(errors.decode(errors="replace")) or "check the URL and the network"
+        hint = hint.replace(self.access.location, str(self.access))
+        raise _TimeoutError(f"repository {self.access}: restic {arguments[0]} timed out; {hint}")
 
     def _check_space(self, written: Sequence[Path]) -> None:
         if self._reserve:
@@ -567,7 +573,7 @@ def _is_repository(directory: Path) -> bool:
 
 
 def _error_message(result: subprocess.CompletedProcess[bytes]) -> str:
-    return restic_output.last_lines(_errors(result)) or f"exit code {result.returncode}"
+    return restic_output.failure_reason(_errors(result)) or f"exit code {result.returncode}"
 
 
 def _errors(result: subprocess.CompletedProcess[bytes]) -> str:

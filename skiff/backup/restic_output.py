@@ -10,6 +10,9 @@ from component_base.logs import escape_control_chars
 
 _ID = "[0-9a-f]{64}"
 PARTLY_RESTORED = r"Fatal: There were (\d+) errors"
+NO_CONFIG = "unable to open config file"
+#: A line of restic 0.18, which retries for 15 minutes also if the credentials are wrong or the bucket is missing.
+CONFIG_RETRY = r"Stat\(<config/>\) returned error, retrying after \S+: (.*)\n"
 #: Linux allows 2 MiB by default.
 MAX_ARGUMENT_BYTES = 1 << 20
 
@@ -118,3 +121,15 @@ def fit_command_line(paths: list[str]) -> list[str]:
         depth = max(path.count("/") for path in paths)
         paths = sorted({"/".join(path.split("/")[:depth]) for path in paths})
     return paths
+
+
+def failure_reason(errors: str) -> str:
+    """Returns why restic has failed, from its standard error.
+
+    If it was interrupted while it retried to open the repository, that is the error of the last attempt.
+    The text is then as from restic 0.14, which does not retry.
+    """
+    causes = re.findall(CONFIG_RETRY, errors)
+    if causes and f"{NO_CONFIG}: context canceled" in errors:
+        return last_lines(f"{NO_CONFIG}: {causes[-1]}")
+    return last_lines(errors)

@@ -9,6 +9,7 @@ import os
 import re
 import shlex
 import shutil
+import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
@@ -30,7 +31,7 @@ from skiff.backup.capture import scan
 from skiff.backup.capture.pause import Writers
 from skiff.backup.node_backup import BackupRun
 from skiff.backup.repository_check import CheckState, check_and_repair
-from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.node.phases import teardown
 from skiff.node.sandbox import volume_access
 from tests.support.file_trees import describe
@@ -433,3 +434,12 @@ def test_a_restore_continues_without_a_file(node: Node, pattern: str, code: int)
     node.largest(pattern).unlink()
     node.lose_and_restore(code=code)
     assert (node.a / "d/small").stat().st_size == 1000
+
+
+@pytest.mark.parametrize("create", [False, True])
+def test_storage_that_cannot_be_opened_is_reported_with_the_cause(node: Node, create: bool) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        access = RepositoryAccess(f"rest:http://127.0.0.1:{closed.getsockname()[1]}/", PASSWORD)
+        with pytest.raises(ResticError, match=r"failed: .*connection refused"):
+            Restic(access, None, print).snapshots(create)

@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -46,11 +47,11 @@ def read_results(file: Path) -> dict[Mutant, str | None]:
     return {Mutant(**fields): killer for fields, killer in map(json.loads, lines)}
 
 
-def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], seconds: float) -> str:
-    """Returns lines for `read_results`: fewer than `mutants` if pytest failed or `seconds` passed."""
+def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], enough: int, seconds: float) -> str:
+    """Returns lines for `read_results`: fewer than `mutants` if `enough` were killed, time ran out or pytest failed."""
     output = RESULTS / "sandbox"
     output.mkdir(exist_ok=True)
-    (output / "mutants.json").write_text(json.dumps([asdict(mutant) for mutant in mutants]))
+    (output / "job.json").write_text(json.dumps({"mutants": [asdict(mutant) for mutant in mutants], "enough": enough}))
     (output / "results.jsonl").write_text("")
     command = [
         *sandbox_command(tree, output),
@@ -67,7 +68,7 @@ def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], sec
     return (output / "results.jsonl").read_text()
 
 
-def run_group(name: str, group: dict[str, Any], tree: Path, seconds: float) -> bool:
+def run_group(name: str, group: dict[str, Any], tree: Path, seconds: float, is_exhaustive: bool) -> bool:
     """Tests the mutants that are not recorded as killed. Returns whether the group reached its minimum score."""
     record = RESULTS / f"{name}.jsonl"
     mutants = generate_mutants(tree, group["targets"])
@@ -75,18 +76,20 @@ def run_group(name: str, group: dict[str, Any], tree: Path, seconds: float) -> b
     pending = [mutant for mutant in mutants if not earlier.get(mutant)]
     pending.sort(key=lambda mutant: mutant in earlier)  # survivors are slowest, and would use up the time again
     tests = [f"tests/unit/{path}" for path in group["tests"]]
-    lines = run_mutants(tree, pending, tests, seconds)
+    may_survive = 0 if is_exhaustive else len(mutants) - math.ceil(len(mutants) * group["minimum"] / 100)
+    lines = run_mutants(tree, pending, tests, len(pending) - may_survive, seconds)
     with record.open("a") as file:
         file.write(lines)
     results = read_results(record)
-    survivors = [mutant for mutant in mutants if not results.get(mutant)]
-    (RESULTS / f"{name}.txt").write_text("".join(f"{mutant}\n" for mutant in survivors))
-    killed = len(mutants) - len(survivors)
+    alive = [mutant for mutant in mutants if not results.get(mutant)]
+    undecided = {mutant for mutant in alive if mutant not in results}
+    listing = "".join(f"{mutant}{' (undecided)' if mutant in undecided else ''}\n" for mutant in alive)
+    (RESULTS / f"{name}.txt").write_text(listing)
+    killed = len(mutants) - len(alive)
     score = 100 * killed // len(mutants)
-    not_run = len(pending) - len(lines.splitlines())
-    print(f"{name}: killed {killed} of {len(mutants)}, {score}% (minimum {group['minimum']}%), {not_run} not run")
-    sys.stdout.flush()
-    return score >= group["minimum"] and not not_run
+    summary = f"killed {killed} of {len(mutants)}, {score}% (minimum {group['minimum']}%), {len(undecided)} undecided"
+    print(f"{name}: {summary}", flush=True)
+    return score >= group["minimum"] and not (is_exhaustive and undecided)
 
 
 def main() -> int:
@@ -95,6 +98,7 @@ def main() -> int:
     parser.add_argument("groups", nargs="*", default=list(groups), help=f"default: {' '.join(groups)}")
     parser.add_argument("--minutes", type=float, default=60, help="the time limit of each group (default: 60)")
     parser.add_argument("--resume", action="store_true", help="skip the mutants that an earlier run killed")
+    parser.add_argument("--exhaustive", action="store_true", help="go on after a group has reached its minimum")
     arguments = parser.parse_args()
     if unknown := set(arguments.groups) - set(groups):
         parser.error(f"no group {min(unknown)}; choose from {', '.join(groups)}")
@@ -106,7 +110,11 @@ def main() -> int:
             (RESULTS / f"{name}.jsonl").unlink(missing_ok=True)
     with tempfile.TemporaryDirectory(dir=RESULTS) as tree:
         copy_tree(Path(tree))
-        failed = [name for name in arguments.groups if not run_group(name, groups[name], Path(tree), seconds)]
+        failed = [
+            name
+            for name in arguments.groups
+            if not run_group(name, groups[name], Path(tree), seconds, arguments.exhaustive)
+        ]
     print(f"Survivors: {RESULTS}/GROUP.txt. Failed groups: {', '.join(failed) or 'none'}.")
     return 1 if failed else 0
 

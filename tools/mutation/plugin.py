@@ -22,6 +22,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 from tools.mutation.mutants import PROBE, Mutant, instrument
+from tools.mutation.rounds import run_rounds
 from tools.mutation.sandbox import OUTPUT
 
 MAX_MEMORY_BYTES = 4 << 30
@@ -125,16 +126,21 @@ class Runner:
             raise RuntimeError(f"cannot apply {mutant}")
         return tests[int(progress.read_text())]
 
-    def find_killer(self, number: int) -> pytest.Item | None:
-        """Returns a test that fails with the mutant and passes without it."""
+    def ranked_candidates(self, number: int) -> list[pytest.Item]:
+        """Returns the tests that could notice a mutant: first those that are fast, or have killed one near it."""
         mutant = self.mutants[number]
 
         def expected_cost(test: pytest.Item) -> float:
             distance = abs(mutant.line - self.last_kill.get((mutant.file, test), -100))
             return self.seconds[test] * min(1 + distance, 30)
 
-        while tests := [test for test in self.candidates[number] if self.passes_in_fork.get(test, True)]:
-            killer = self.first_failure(sorted(tests, key=expected_cost), mutant)
+        return sorted(self.candidates[number], key=expected_cost)
+
+    def find_killer(self, number: int, candidates: Sequence[pytest.Item]) -> pytest.Item | None:
+        """Returns one of `candidates` that fails with the mutant and passes without it."""
+        mutant = self.mutants[number]
+        while tests := [test for test in candidates if self.passes_in_fork.get(test, True)]:
+            killer = self.first_failure(tests, mutant)
             if killer is None:
                 break
             if killer not in self.passes_in_fork:
@@ -159,15 +165,16 @@ class ExitOnFailure:
 def pytest_runtestloop(session: pytest.Session) -> bool:
     if session.testsfailed or not session.items:
         raise session.Failed("the tests could not be collected")
-    mutants = [Mutant(**fields) for fields in json.loads((OUTPUT / "mutants.json").read_text())]
+    job = json.loads((OUTPUT / "job.json").read_text())
+    mutants = [Mutant(**fields) for fields in job["mutants"]]
     runner = Runner(mutants, session.config._tmp_path_factory)  # type: ignore[attr-defined]
     runner.find_candidates(session.items)
     session.config.pluginmanager.register(ExitOnFailure())
     gc.collect()
     gc.freeze()  # A collection in a child would copy every page.
+    decided = run_rounds(len(mutants), job["enough"], runner.ranked_candidates, runner.seconds, runner.find_killer)
     with (OUTPUT / "results.jsonl").open("a") as results:
-        for number, mutant in enumerate(mutants):
-            killer = runner.find_killer(number)
-            print(json.dumps([asdict(mutant), killer and killer.nodeid]), file=results, flush=True)
+        for number, killer in decided:
+            print(json.dumps([asdict(mutants[number]), killer and killer.nodeid]), file=results, flush=True)
     print(f"{sum(os.times()[:4]):.0f} s of CPU")
     return True

@@ -4,11 +4,13 @@ import os
 import shutil
 import subprocess
 import tomllib
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
 from tools.mutation.mutants import PROBE, Mutant, instrument
+from tools.mutation.rounds import run_rounds
 from tools.mutation.sandbox import OUTPUT, sandbox_command
 
 
@@ -20,6 +22,30 @@ def test_nested_probes_report_only_what_is_evaluated() -> None:
     instrumented = instrument(source, dict(enumerate(mutants)))
     assert eval(instrumented, {PROBE: seen.setdefault, "a": True}) is False  # noqa: S307
     assert seen == {0: False, 1: False, 2: None}
+
+
+@pytest.mark.parametrize(
+    ("enough", "expected"),
+    [
+        (1, {0: 0, 3: None}),
+        (2, {0: 0, 3: None, 1: 2}),
+        (4, {0: 0, 3: None, 1: 2, 2: 99, 4: None}),
+    ],
+)
+def test_a_mutant_survives_only_all_its_tests_and_gets_none_twice(enough: int, expected: dict[int, int | None]) -> None:
+    seconds = dict.fromkeys(range(101), 0.5)
+    candidates = [range(100), range(100), range(100), range(0), range(101)]
+    killers: dict[int, int] = {0: 0, 1: 2, 2: 99}
+    runs: list[tuple[int, int]] = []
+
+    def find_killer(number: int, tests: Sequence[int]) -> int | None:
+        runs.extend((number, test) for test in tests)
+        return killers[number] if killers.get(number) in tests else None
+
+    decided = dict(run_rounds(5, enough, candidates.__getitem__, seconds, find_killer))
+    assert decided == expected
+    assert len(runs) == len(set(runs))
+    assert (4 in decided) == all((4, test) in runs for test in candidates[4])
 
 
 def test_the_targets_and_their_tests_exist() -> None:

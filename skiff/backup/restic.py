@@ -59,13 +59,15 @@ _SUMMARY = b'{"message_type":"summary"'
 _MISSING_PACK = r"(?m)^pack \w+: (does not exist|unexpected file size)"
 _RETRIES_MISSING_PACK = r"(?m)^Load\(<data/.* retrying .*(no such file or directory|key does not exist)"
 _WRONG_INDEX = rf"{_RETRIES_MISSING_PACK}|index/\S+: invalid data|Unknown blob \w{{64}}|id \S+ not found in repo"
-#: Three failed attempts take a few seconds. restic prints another line if a later one succeeds.
-_CANNOT_OPEN = rf"(?:{restic_output.CONFIG_RETRY}){{3}}\Z"
+#: Five failed attempts take about 15 s, in which storage can restart. restic prints a line if a later one succeeds.
+_CANNOT_OPEN = rf"(?:{restic_output.CONFIG_RETRY}){{5}}\Z"
 _DENIED = r"Remove\(<.*(403|[Dd]enied|not permitted)"
 _NOT_REMOVED = rf"{_DENIED}|unable to remove"
 #: restic begins with the same words when access is denied or the network fails. The rest depends on the backend.
+#: What "does not exist in our records" is an S3 access key.
 _NO_REPOSITORY = re.compile(
-    r"repository does not exist|unable to open config file.*(no such file|(not|n't) exist|not ?found|: 404)",
+    r"repository does not exist"
+    r"|unable to open config file.*(no such file|(not|n't) exist(?! in our records)|not ?found|: 404)",
     re.IGNORECASE,
 )
 
@@ -210,7 +212,8 @@ class Restic:
         except orjson.JSONDecodeError:
             raise ResticError(f"repository {self.access} cannot be listed: {_error_message(result)}") from None
         except ResticError as error:
-            if not create or restic_output.NO_CONFIG not in str(error):
+            # On S3, `init` of restic 0.14 overwrites a config file that it cannot read, which ruins all backups.
+            if not (create and error.is_missing_repository):
                 raise
         if self._directory:
             self._create_directory(self._directory)

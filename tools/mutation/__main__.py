@@ -47,11 +47,14 @@ def read_results(file: Path) -> dict[Mutant, str | None]:
     return {Mutant(**fields): killer for fields, killer in map(json.loads, lines)}
 
 
-def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], enough: int, seconds: float) -> str:
-    """Returns lines for `read_results`: fewer than `mutants` if `enough` were killed, time ran out or pytest failed."""
+def run_mutants(
+    tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], required_kills: int, seconds: float
+) -> tuple[Path, bool]:
+    """Returns the file with the decided mutants, for `read_results`, and whether pytest has finished without error."""
     output = RESULTS / "sandbox"
     output.mkdir(exist_ok=True)
-    (output / "job.json").write_text(json.dumps({"mutants": [asdict(mutant) for mutant in mutants], "enough": enough}))
+    job = {"mutants": [asdict(mutant) for mutant in mutants], "required_kills": required_kills}
+    (output / "job.json").write_text(json.dumps(job))
     (output / "results.jsonl").write_text("")
     command = [
         *sandbox_command(tree, output),
@@ -62,10 +65,11 @@ def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], eno
         "not long and not root",
     ]
     try:
-        subprocess.run([*command, *tests], timeout=seconds, stdin=subprocess.DEVNULL)
+        has_finished = not subprocess.run([*command, *tests], timeout=seconds, stdin=subprocess.DEVNULL).returncode
     except subprocess.TimeoutExpired:
         print("the time limit has passed; continue with --resume")
-    return (output / "results.jsonl").read_text()
+        has_finished = False
+    return output / "results.jsonl", has_finished
 
 
 def run_group(name: str, group: dict[str, Any], tree: Path, seconds: float, is_exhaustive: bool) -> bool:
@@ -77,19 +81,19 @@ def run_group(name: str, group: dict[str, Any], tree: Path, seconds: float, is_e
     pending.sort(key=lambda mutant: mutant in earlier)  # survivors are slowest, and would use up the time again
     tests = [f"tests/unit/{path}" for path in group["tests"]]
     may_survive = 0 if is_exhaustive else len(mutants) - math.ceil(len(mutants) * group["minimum"] / 100)
-    lines = run_mutants(tree, pending, tests, len(pending) - may_survive, seconds)
+    new_results, has_finished = run_mutants(tree, pending, tests, len(pending) - may_survive, seconds)
     with record.open("a") as file:
-        file.write(lines)
+        file.write(new_results.read_text())
     results = read_results(record)
     alive = [mutant for mutant in mutants if not results.get(mutant)]
-    undecided = {mutant for mutant in alive if mutant not in results}
+    undecided = set(alive) - read_results(new_results).keys()  # an earlier survivor may not have met a new test
     listing = "".join(f"{mutant}{' (undecided)' if mutant in undecided else ''}\n" for mutant in alive)
     (RESULTS / f"{name}.txt").write_text(listing)
     killed = len(mutants) - len(alive)
     score = 100 * killed // len(mutants)
     summary = f"killed {killed} of {len(mutants)}, {score}% (minimum {group['minimum']}%), {len(undecided)} undecided"
     print(f"{name}: {summary}", flush=True)
-    return score >= group["minimum"] and not (is_exhaustive and undecided)
+    return has_finished and score >= group["minimum"]
 
 
 def main() -> int:

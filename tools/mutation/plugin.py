@@ -172,7 +172,9 @@ def pytest_runtestloop(session: pytest.Session) -> bool:
     session.config.pluginmanager.register(ExitOnFailure())
     gc.collect()
     gc.freeze()  # A collection in a child would copy every page.
-    decided = run_rounds(len(mutants), job["enough"], runner.ranked_candidates, runner.seconds, runner.find_killer)
+    decided = run_rounds(
+        len(mutants), job["required_kills"], runner.ranked_candidates, runner.seconds, runner.find_killer
+    )
     with (OUTPUT / "results.jsonl").open("a") as results:
         for number, killer in decided:
             print(json.dumps([asdict(mutants[number]), killer and killer.nodeid]), file=results, flush=True)

@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import TypeVar
 
-#: For each round, how long the tests of one mutant may take.
+#: For each round, how long the tests of one mutant may take. It always gets one test, however slow.
 ROUND_SECONDS = (0.25, 0.5, 1.0, 2.0, 4.0, 8.0, math.inf)
 Test = TypeVar("Test")
 
 
 def run_rounds(
     count: int,
-    enough: int,
+    required_kills: int,
     candidates: Callable[[int], Iterable[Test]],
     seconds: Mapping[Test, float],
     find_killer: Callable[[int, Sequence[Test]], Test | None],
@@ -24,7 +24,7 @@ def run_rounds(
     """Yields the number of each decided mutant with the test that killed it, or None if it passed all its candidates.
 
     `candidates` returns the tests that could notice a mutant, the most promising first.
-    Ends after the round in which `enough` mutants have been killed.
+    Ends after the round in which `required_kills` mutants have been killed.
     """
     passed: dict[int, set[Test]] = {number: set() for number in range(count)}
     killed = 0
@@ -39,5 +39,5 @@ def run_rounds(
                 del passed[number]
                 killed += killer is not None
                 yield number, killer
-        if killed >= enough:
+        if killed >= required_kills:
             return

@@ -25,14 +25,16 @@ def test_nested_probes_report_only_what_is_evaluated() -> None:
 
 
 @pytest.mark.parametrize(
-    ("enough", "expected"),
+    ("required_kills", "expected"),
     [
         (1, {0: 0, 3: None}),
         (2, {0: 0, 3: None, 1: 2}),
         (4, {0: 0, 3: None, 1: 2, 2: 99, 4: None}),
     ],
 )
-def test_a_mutant_survives_only_all_its_tests_and_gets_none_twice(enough: int, expected: dict[int, int | None]) -> None:
+def test_a_mutant_survives_only_all_its_tests_and_gets_none_twice(
+    required_kills: int, expected: dict[int, int | None]
+) -> None:
     seconds = dict.fromkeys(range(101), 0.5)
     candidates = [range(100), range(100), range(100), range(0), range(101)]
     killers: dict[int, int] = {0: 0, 1: 2, 2: 99}
@@ -42,7 +44,7 @@ def test_a_mutant_survives_only_all_its_tests_and_gets_none_twice(enough: int, e
         runs.extend((number, test) for test in tests)
         return killers[number] if killers.get(number) in tests else None
 
-    decided = dict(run_rounds(5, enough, candidates.__getitem__, seconds, find_killer))
+    decided = dict(run_rounds(5, required_kills, candidates.__getitem__, seconds, find_killer))
     assert decided == expected
     assert len(runs) == len(set(runs))
     assert (4 in decided) == all((4, test) in runs for test in candidates[4])

@@ -6,6 +6,8 @@ import inspect
 import os
 import stat
 import sys
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -128,3 +130,71 @@ def test_a_file_of_ours_is_not_opened_through_links(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="symbolic links"):
         safe_paths.open_no_symlinks(path, 3, flags)
     assert not (secret / "app" / "0.log").exists()
+
+
+@pytest.fixture
+def tree(tmp_path: Path) -> Iterator[Path]:
+    """Has the files a/file and b/file, and a link to each. The test must close all that it opens."""
+    for name in "ab":
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "file").write_text(name)
+    (tmp_path / "link").symlink_to("a")
+    (tmp_path / "b/link").symlink_to("file")
+    yield tmp_path
+    targets = [os.path.realpath(descriptor) for descriptor in Path("/proc/self/fd").iterdir()]
+    assert [target for target in targets if Path(target).is_relative_to(tmp_path.resolve())] == []
+
+
+def test_a_cursor_follows_no_link(tree: Path) -> None:
+    with closing(safe_paths.TreeCursor(tree)) as cursor:
+        assert [Path(cursor.locate(f"{name}/file")).read_text() for name in "aaba"] == list("aaba")
+        assert cursor.lstat("") == tree.lstat()
+        assert cursor.lstat("b/link") == (tree / "b/link").lstat()
+        assert [cursor.lstat(path) for path in ("link/file", "a/absent", "a/file/below")] == [None] * 3
+
+
+@pytest.mark.parametrize("path", ["..", "a/../b", "/a", "a/./file", "a\0"])
+def test_a_cursor_takes_only_normal_paths(tree: Path, path: str) -> None:
+    with closing(safe_paths.TreeCursor(tree)) as cursor, pytest.raises(OSError, match="not a path below the root"):
+        cursor.lstat(path)
+
+
+def test_only_a_regular_file_is_opened(tree: Path) -> None:
+    with safe_paths.open_regular(tree / "b/file", os.O_RDONLY) as descriptor:
+        assert os.read(descriptor, 9) == b"b"
+    for path in ("b/link", "b"):
+        with pytest.raises(OSError, match="not a regular file"), safe_paths.open_regular(tree / path, os.O_RDONLY):
+            pass
+
+
+@pytest.mark.parametrize(("name", "error"), [("link", NotADirectoryError), ("absent", FileNotFoundError)])
+def test_only_a_directory_is_pinned(tree: Path, name: str, error: type[OSError]) -> None:
+    with pytest.raises(error), safe_paths.pinned_directory(tree, [name]):
+        pass
+
+
+def test_a_private_directory_stays_the_same_when_it_is_moved(tree: Path) -> None:
+    with safe_paths.private_directory(tree, "private") as directory:
+        (tree / "private").rename(tree / "moved")
+        (directory / "secret").touch()
+    assert (os.listdir(tree / "moved"), stat.S_IMODE((tree / "moved").stat().st_mode)) == (["secret"], 0o700)
+
+
+@pytest.mark.parametrize(("mode", "files"), [(0o755, ()), (0o700, ("planted",))])
+def test_a_private_directory_that_was_swapped_is_rejected(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, mode: int, files: tuple[str, ...]
+) -> None:
+    def create_another(path: Path, _mode: int) -> None:
+        os.mkdir(path)
+        path.chmod(mode)
+        for name in files:
+            (path / name).touch()
+
+    monkeypatch.setattr(Path, "mkdir", create_another)
+    with pytest.raises(PermissionError, match="has replaced it"), safe_paths.private_directory(tree, "private"):
+        pass
+
+
+def test_a_tree_is_measured_without_following_links(tree: Path) -> None:
+    assert (safe_paths.longest_path(tree), safe_paths.disk_usage(tree)[1]) == (len("/a/file"), 7)
+    assert not any(map(safe_paths.is_mount_point, (tree / "a", tree / "absent")))

@@ -204,11 +204,14 @@ def test_a_part_is_damaged_until_its_data_are_uploaded_again(storage: Storage) -
 
 
 def test_an_unreadable_repository_keeps_its_snapshots_and_its_marks(storage: Storage) -> None:
+    manual = storage.draft(schedule="")
+    storage.of["v"].forget(["v2", "v2-volume"])
+    storage.commit(manual, keep=0)
     draft, writer = storage.draft(), storage.begin()
     storage.of["v"].snapshots = Mock(side_effect=ResticError("I/O error"))
     writer.commit(draft, ScheduleSpec(repository="", keep=1), False, Circumstances())
     assert (writer.problems, writer.warnings) == (["the repository of node v cannot be read: I/O error"], [])
-    assert (storage.snapshots(), storage.damage()) == ("a2 v1 v2 w2", [""])
+    assert (storage.snapshots(), storage.damage()) == ("a2 a3 v1 v3 w2 w3", ["v", ""])
 
 
 @pytest.mark.parametrize(("damage", "reads"), [(Damage(), False), (Damage(has_missing_data=True), True)])

@@ -44,7 +44,8 @@ def test_a_mutant_survives_only_all_its_tests_and_gets_none_twice(
         runs.extend((number, test) for test in tests)
         return killers[number] if killers.get(number) in tests else None
 
-    decided = dict(run_rounds(5, required_kills, candidates.__getitem__, seconds, find_killer))
+    results = run_rounds(5, required_kills, candidates.__getitem__, seconds, find_killer)
+    decided = dict(results)
     assert decided == expected
     assert len(runs) == len(set(runs))
     assert (4 in decided) == all((4, test) in runs for test in candidates[4])

@@ -75,7 +75,8 @@ def control_plane(layout: Layout) -> Iterator[httpx.Client]:
             with suppress(httpx.TransportError):
                 if api.get("/readyz").is_success and api.get(DEFAULT).is_success:
                     break
-            assert time.monotonic() < deadline, layout.log_path("apiserver").read_text()
+            logs = layout.state.parent / "log", layout.log_path("apiserver")
+            assert time.monotonic() < deadline, "".join(log.read_text() for log in logs)
             time.sleep(0.1)
         yield api
 

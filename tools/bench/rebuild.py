@@ -42,9 +42,10 @@ def main() -> None:
         }
         if options.baseline:
             skiff = f"PYTHONPATH={options.baseline.resolve()} python -P -m skiff"
-            commands["baseline"] = f"{enter} {skiff} image build {arguments}"
-            # Like the baseline, without the process that enters the node's namespaces.
-            commands["entered"] = f"{enter} python -P -m skiff image build {arguments}"
+            commands["baseline"] = f"{skiff} image build {arguments}"
+            # Both versions again, without the cost of entering the node's namespaces.
+            commands["skiff, entered"] = f"{enter} python -P -m skiff image build {arguments}"
+            commands["baseline, entered"] = f"{enter} {skiff} image build {arguments}"
         samples = defaultdict(list)
         for number in range(options.rounds + 1):
             for name, command in commands.items():
@@ -58,7 +59,7 @@ def main() -> None:
     own_wall, own_cpu = medians["skiff"]
     for name, (wall, cpu) in medians.items():
         ratios = f"skiff takes {own_wall / wall:.2f} and {own_cpu / cpu:.2f} times that"
-        print(f"{name:9} {wall:5.2f} s, {cpu:5.2f} CPU s without containerd; {ratios}")
+        print(f"{name:17} {wall:5.2f} s, {cpu:5.2f} CPU s without containerd; {ratios}")
 
 
 def _cpu_of_children() -> float:

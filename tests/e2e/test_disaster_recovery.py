@@ -96,10 +96,13 @@ def start_s3(host: Host) -> str:
     keys = {"accessKey": os.environ["AWS_ACCESS_KEY_ID"], "secretKey": os.environ["AWS_SECRET_ACCESS_KEY"]}
     identity = {"name": "backup", "credentials": [keys], "actions": ["Admin", "Read", "Write", "List"]}
     host.directory.mkdir()
-    (config := host.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    (host.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
     sizes = "-master.volumeSizeLimitMB=256", "-volume.max=40"
-    flags = f"-dir={host.directory}", f"-ip={host.address}", "-s3", f"-s3.config={config}", *sizes
-    host.start("weed", TOOLS / "bin/weed", "server", *flags)
+    flags = "-dir=/mnt", f"-ip={host.address}", "-s3", "-s3.config=/mnt/s3.json", *sizes
+    # Servers that share /tmp take each other's requests; see findings/seaweedfs. Both paths may be below /tmp.
+    mounts = 'mount --bind "$0" /opt; mount --bind "$1" /mnt; mount -t tmpfs tmp /tmp'
+    script = f"{mounts}; exec /opt/bin/weed server {' '.join(flags)}"
+    host.start("weed", "unshare", "--mount", "sh", "-ec", script, TOOLS, host.directory)
     url = f"http://{host.address}:8333"
     eventually(
         lambda: "AccessDenied" in host.run("curl", "-s", "--noproxy", "*", f"{url}/backups").stdout, "S3 responds"

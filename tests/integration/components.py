@@ -28,9 +28,10 @@ import yaml
 
 from component_base.pki import CertificateAuthority, CertificateUsage, generate_signing_key_pair
 from tests.integration.ports import free_port
+from tests.support.waiting import TIMEOUT_FACTOR
 
 #: A second or two on an idle machine.
-START_SECONDS = 120.0
+START_SECONDS = 120.0 * TIMEOUT_FACTOR
 MASTERS = "system:masters"
 #: Those who may do everything by RBAC, as most people and operators do: `system:masters` skips many checks, so only
 #: tests that are about that group act as it.

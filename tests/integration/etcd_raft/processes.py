@@ -19,10 +19,11 @@ from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rpc import ClientTls, RpcError
 from skiff_pb.etcd import rpc_pb2
 from tests.integration.ports import free_ports
+from tests.support.waiting import TIMEOUT_FACTOR
 
 KV = rpc_pb2.DESCRIPTOR.services_by_name["KV"]
 MAINTENANCE = rpc_pb2.DESCRIPTOR.services_by_name["Maintenance"]
-START_SECONDS = 60.0
+START_SECONDS = 60.0 * TIMEOUT_FACTOR
 #: Long limits: on a busy machine, members wait for a processor and for the disk.
 TIMEOUT = 60.0
 #: Names and a flag for three members, so that both forms run whatever cores the machine has.

@@ -30,8 +30,9 @@ from skiff.node.membership import etcd_members
 from skiff.pki import certificates
 from tests.integration.components import ApiServer, start_apiserver
 from tests.integration.ports import free_ports
+from tests.support.waiting import TIMEOUT_FACTOR
 
-START_SECONDS = 60.0
+START_SECONDS = 60.0 * TIMEOUT_FACTOR
 VALUES = {b"/registry/%d" % number: b"value %d" % number for number in range(20)}
 LATER = b"/registry/later/%06d"
 SECRET = {"metadata": {"name": "password"}, "data": {"it": "aHVzaA=="}}

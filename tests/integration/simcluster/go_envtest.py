@@ -17,9 +17,10 @@ import httpx
 
 from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.integration.ports import free_port
+from tests.support.waiting import TIMEOUT_FACTOR
 
 #: Enough for a very busy machine.
-POLL_SECONDS, START_SECONDS = 0.1, 60.0
+POLL_SECONDS, START_SECONDS = 0.1, 60.0 * TIMEOUT_FACTOR
 
 
 class Program:

@@ -14,6 +14,7 @@ CREATES_NAMESPACES = {
     "tests/chaos/lifecycle/__main__.py": "encloses all hosts, so that the kernel cleans up",
     "tests/docker_reference/engine.py": "confines the mounts of debootstrap",
     "tests/e2e/test_backup_consistency.py": "confines a restored database",
+    "tests/e2e/test_disaster_recovery.py": "gives the S3 server its own /tmp",
     "tests/integration/test_power_loss.py": "hides one mount",
     "tests/networks/firewall_programs.py": "confines a daemon on a host",
     "tests/unit/kubelet/test_bridge_repair.py": "a shell script with pods",

@@ -84,13 +84,8 @@ def differences(saved: Objects, current: Objects) -> dict[str, Obj | None]:
 
     What controllers maintain for the cluster or for saved objects, such as a Deployment's pods, is left to them.
     """
-    paths = {obj["metadata"]["uid"]: path for path, obj in current.items()}
-    changes: dict[str, Obj | None] = {}
-    for path, obj in current.items():
-        if path in saved or _has_saved_owner(obj, saved, current, paths) or _is_system_object(obj, saved):
-            continue
-        if obj["kind"] != "PersistentVolume" or paths.get(obj["spec"].get("claimRef", {}).get("uid")) not in saved:
-            changes[path] = None
+    kept = _kept_paths(saved, current)
+    changes: dict[str, Obj | None] = {path: None for path in current if path not in kept}
     for path, obj in saved.items():
         metadata = obj["metadata"]
         if (
@@ -108,6 +103,40 @@ def differences(saved: Objects, current: Objects) -> dict[str, Obj | None]:
         elif _content(now) != _content(obj) and obj["kind"] not in _BOUND_KINDS:
             changes[path] = obj
     return changes
+
+
+def _kept_paths(saved: Objects, current: Objects) -> set[str]:
+    """Returns the paths of the saved objects and of those that controllers have made for them, however late."""
+    paths = {obj["metadata"]["uid"]: path for path, obj in current.items()}
+    kept = {
+        path
+        for path, obj in current.items()
+        if path in saved or _has_saved_owner(obj, saved, current, paths) or _is_system_object(obj, saved)
+    }
+    # The objects as the rollback leaves them: it does not restore those that have an owner.
+    final = {path: current[path] for path in kept}
+    final |= {path: obj for path, obj in saved.items() if not obj["metadata"].get("ownerReferences")}
+    # A StatefulSet's PVCs and a PVC's volume have no ownerReference.
+    stateful_sets = [obj for obj in final.values() if obj["kind"] == "StatefulSet"]
+    for path, obj in current.items():
+        if obj["kind"] == "PersistentVolumeClaim" and any(_is_claim_of(obj, each) for each in stateful_sets):
+            kept.add(path)
+    for path, obj in current.items():
+        if obj["kind"] == "PersistentVolume" and paths.get(obj["spec"].get("claimRef", {}).get("uid")) in kept:
+            kept.add(path)
+    return kept
+
+
+def _is_claim_of(claim: Obj, stateful_set: Obj) -> bool:
+    """Returns whether the PVC is that of one of the StatefulSet's desired replicas."""
+    metadata, spec = stateful_set["metadata"], stateful_set.get("spec", {})
+    prefixes = [
+        f"{each.get('metadata', {}).get('name')}-{metadata['name']}" for each in spec.get("volumeClaimTemplates", ())
+    ]
+    prefix, _, ordinal = claim["metadata"]["name"].rpartition("-")
+    if claim["metadata"]["namespace"] != metadata.get("namespace") or prefix not in prefixes or not ordinal.isdigit():
+        return False
+    return 0 <= int(ordinal) - spec.get("ordinals", {}).get("start", 0) < spec.get("replicas", 1)
 
 
 def _has_saved_owner(obj: Obj, saved: Objects, current: Objects, paths: dict[str, str]) -> bool:

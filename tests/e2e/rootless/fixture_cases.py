@@ -87,12 +87,19 @@ def test_each_test_starts_clean(cluster: Cluster, tmp_path: Path, attempt: int) 
 def test_an_inner_cluster_keeps_what_an_outer_one_has_installed(
     cluster: Cluster, cluster_factory: ClusterFactory
 ) -> None:
-    cluster.apply(SERVER)
+    # The second replica, and so its PVC, is created only when the first is ready, which the inner block allows.
+    gate = "    spec:\n      readinessGates: [conditionType: example.org/open]\n"
+    cluster.apply(SERVER.replace("spec:\n  selector", "spec:\n  replicas: 2\n  selector").replace("    spec:\n", gate))
     with cluster_factory(containers=True) as inner:
-        before = inner.wait("pod/web-0", "Ready", TIMEOUT)
+        inner.wait("pod/web-0", "ContainersReady", TIMEOUT)
+        assert inner.get("pvc/data-web-1") is None
+        status = json.dumps({"status": {"conditions": [{"type": "example.org/open", "status": "True"}]}})
+        subprocess.run(["kubectl", "patch", "pod/web-0", "--subresource=status", "-p", status], check=True)
+        inner.wait("pod/web-1", "ContainersReady", TIMEOUT)
+        before = [item["metadata"]["uid"] for kind in ("pods", "pvc", "pv") for item in inner.list(kind)]
         inner.create(pod("sleep 1d"))
-    assert before is not None
-    assert [item["metadata"]["uid"] for item in cluster.list("pods")] == [before["metadata"]["uid"]]
+    after = [item["metadata"] for kind in ("pods", "pvc", "pv") for item in cluster.list(kind)]
+    assert [metadata["uid"] for metadata in after if "deletionTimestamp" not in metadata] == before
 
 
 def test_simulation_is_rejected(cluster: Cluster) -> None:

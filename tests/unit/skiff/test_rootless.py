@@ -115,6 +115,47 @@ def test_a_rollback_undoes_a_tests_changes_but_not_the_controllers() -> None:
     assert checkpoints.differences(saved, current) == restored | dict.fromkeys(("new", "child", "cycle"))
 
 
+def stateful_set(name: str, owner: str = "", **spec: Any) -> dict[str, Obj]:
+    objects = stored(
+        name, "StatefulSet", owner, spec={"volumeClaimTemplates": [{"metadata": {"name": "data"}}], **spec}
+    )
+    objects[name]["metadata"] |= {"name": name, "namespace": "n"}
+    return objects
+
+
+def bound_claim(name: str, owner: str = "", namespace: str = "n") -> dict[str, Obj]:
+    objects = stored(name, "PersistentVolumeClaim", owner)
+    objects[name]["metadata"] |= {"name": name, "namespace": namespace}
+    return objects | stored(f"pv-{name}", "PersistentVolume", spec={"claimRef": {"uid": name}})
+
+
+@pytest.mark.parametrize(
+    ("saved", "later"),
+    [
+        (stateful_set("db", replicas=2), bound_claim("data-db-0") | bound_claim("data-db-1")),
+        (stateful_set("db", replicas=1, ordinals={"start": 5}), bound_claim("data-db-5")),
+        (stored("cr", "Database"), stateful_set("db", "cr", replicas=1) | bound_claim("data-db-0")),
+        (
+            stored("cr", "Database") | stateful_set("db", "cr", replicas=1),
+            stateful_set("db", "cr", replicas=2) | bound_claim("data-db-1"),
+        ),
+        (stored("pod", "Pod"), bound_claim("pod-scratch", "pod")),
+    ],
+    ids=["statefulset", "first ordinal", "operator", "operator scales", "ephemeral"],
+)
+def test_a_rollback_keeps_the_volumes_that_saved_objects_got_later(
+    saved: dict[str, Obj], later: dict[str, Obj]
+) -> None:
+    assert checkpoints.differences(saved, saved | later) == {}
+
+
+def test_a_rollback_deletes_the_volumes_that_no_saved_object_asks_for() -> None:
+    saved = stateful_set("db", replicas=1)
+    added = bound_claim("data-db-1") | bound_claim("data-db-0", namespace="other") | bound_claim("logs-db-0")
+    added |= stateful_set("new", replicas=1) | bound_claim("data-new-0")
+    assert checkpoints.differences(saved, stateful_set("db", replicas=2) | added) == saved | dict.fromkeys(added)
+
+
 class SecretsApi:
     """An API with only Secrets, whose next `failures` lists fail."""
 

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Sized
-from itertools import chain
+from itertools import accumulate, chain
 from typing import Protocol
 
 from apiserver.storage.watch_cache import (
@@ -25,6 +25,8 @@ log = logging.getLogger(__name__)
 #: A client that is so far behind is disconnected: its new list costs the server less than this backlog.
 MAXIMUM_BACKLOG_EVENTS = 20_000
 MAXIMUM_BACKLOG_BYTES = 64 * 1024 * 1024
+#: Watches share their pending events, but each copies what it sends. So a backlog is sent in chunks of about this size.
+CHUNK_BYTES = 256 * 1024
 
 Render = Callable[[str, CacheEntry, bool], bytes]
 Matches = Callable[[CacheEntry], bool]
@@ -75,8 +77,7 @@ class Watcher:
         if self.on_event is not None:
             self.on_event()
         if len(self._pending) > MAXIMUM_BACKLOG_EVENTS or self._bytes > MAXIMUM_BACKLOG_BYTES:
-            self._pending.clear()
-            self.close()
+            self.abort()
         elif not self._flush_scheduled and self._waiting is not None:
             self._schedule_flush()
 
@@ -97,8 +98,10 @@ class Watcher:
                 sink.stream(self.drain())
             except Exception:  # the other watches in this batch must still get their events
                 log.exception("closing watch: failed to send events")
-                self.close()
+                self.abort()
             self.record_flush()
+            if self._pending:
+                self._wake()
 
     def record_flush(self) -> None:
         """Records a flush, which delays the next one so that events are batched."""
@@ -112,16 +115,27 @@ class Watcher:
         self.closed, self.final_revision = True, self.final_revision if self.closed else final_revision
         self._wake()
 
+    def abort(self) -> None:
+        """Closes the watch and discards its pending events."""
+        self._pending = []
+        self._bytes = 0
+        self.closed, self.final_revision = True, 0
+        self._wake()
+
     def _wake(self) -> None:
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
 
     def drain(self) -> bytes:
-        """Removes all pending events and returns them concatenated."""
-        pending = self._pending
-        self._pending = []
-        self._bytes = 0
-        return pending[0] if len(pending) == 1 else b"".join(pending)
+        """Removes the oldest pending events, until they reach `CHUNK_BYTES`, and returns them concatenated."""
+        events = self._pending
+        if self._bytes > CHUNK_BYTES:
+            sizes = accumulate(map(len, events))
+            events = events[: next(count for count, size in enumerate(sizes, 1) if size >= CHUNK_BYTES)]
+        self._pending = self._pending[len(events) :]
+        data = events[0] if len(events) == 1 else b"".join(events)
+        self._bytes -= len(data)
+        return data
 
     async def wait(self, timeout: float) -> bool:
         """Waits up to `timeout`. Returns True if events are pending or the watch is closed, False on timeout."""

@@ -13,7 +13,7 @@ from apiserver.request.exchange import GZIP_HEADERS, HttpExchange
 from apiserver.request.query_parameters import list_options
 from apiserver.request.request_info import JSON, PROTOBUF
 from apiserver.storage.watch_cache import CacheEntry, ResourceCache, WatchCacheEvent
-from apiserver.storage.watchers import Watcher, WatchGroup
+from apiserver.storage.watchers import CHUNK_BYTES, Watcher, WatchGroup
 from apiserver.verbs.handler_context import HandlerContext, compile_selectors
 from apiserver.verbs.render import Renderer, batch_by_size
 from apiserver.websocket_response import WebSocketResponse, is_websocket_request, split_frames, split_lines
@@ -24,7 +24,6 @@ BOOKMARK_SECONDS = 60.0
 TIMER_SLACK = 0.002
 #: Bookmarks also come shortly before the watch ends by its timeout, so that the client can go on from there.
 BEFORE_END_SECONDS = 2.0
-CHUNK_BYTES = 256 * 1024
 STALL_SECONDS = 60.0
 
 
@@ -159,9 +158,12 @@ class WatchStream:
                 if chunk:
                     await self._send(chunk)
                 del chunk
-            if initial_at is not None and self.bookmarks:
-                await self._send(self._bookmark(initial_at, initial_end=True))
-            await self._stream_events()
+                if disconnect_task.done():
+                    break
+            else:
+                if initial_at is not None and self.bookmarks:
+                    await self._send(self._bookmark(initial_at, initial_end=True))
+                await self._stream_events()
         except errors.StatusError:
             pass  # as in upstream, a watch ends silently if an event cannot be encoded as requested
         finally:
@@ -178,18 +180,35 @@ class WatchStream:
     async def _send(self, data: bytes) -> None:
         """Raises TimeoutError when the client does not read: the connection ends, and what waits for it is freed."""
         self.exchange.check_single()
+        is_full_chunk = len(data) >= CHUNK_BYTES
         if self.gzip_stream is not None and data:
             data = self.gzip_stream.add(data)
-        if self.exchange.push(data):
-            return
-        async with asyncio.timeout(STALL_SECONDS):
-            await self.exchange.send({"type": "http.response.body", "body": data, "more_body": True})
+        if not self.exchange.push(data):
+            async with asyncio.timeout(STALL_SECONDS):
+                await self.exchange.send({"type": "http.response.body", "body": data, "more_body": True})
+        if is_full_chunk:
+            # Sending never waits once the client has left. Let other requests and `_close_on_disconnect` run.
+            await asyncio.sleep(0)
 
     async def _close_on_disconnect(self) -> None:
         """Ends the watch when the client leaves."""
         while (await self.exchange.receive())["type"] != "http.disconnect":
             pass
-        self.watcher.close()
+        self.watcher.abort()
+
+    async def _send_pending(self) -> bool:
+        """Sends events until none is pending or the deadline has passed. Returns whether there were any."""
+        has_sent = False
+        while not has_sent or self.context.clock.monotonic() < self.deadline:
+            if self.exchange.is_paused:  # wait before taking the events: until then, all watchers share their memory
+                await self._send(b"")
+            if not (data := self.watcher.drain()):
+                return has_sent
+            await self._send(data)
+            self.watcher.record_flush()
+            has_sent = True
+        self.watcher.abort()  # a bookmark would skip the events that remain
+        return has_sent
 
     async def _stream_events(self) -> None:
         watcher = self.watcher
@@ -204,17 +223,10 @@ class WatchStream:
             if self.bookmarks and not final:
                 until = min(until, max(self.deadline - BEFORE_END_SECONDS, now))
             woken = await watcher.wait(max(0.0, until - now))
-            if self.exchange.is_paused:  # wait before taking the events: until then, all watchers share their memory
-                await self._send(b"")
-            if data := watcher.drain():
-                await self._send(data)
-                watcher.record_flush()
-                woken, data = True, b""  # free the buffer: the next event may be an hour away
+            woken = await self._send_pending() or woken
             if watcher.closed:
-                if (
-                    self.bookmarks and watcher.final_revision > self.after
-                ):  # events may have come while others were sent
-                    await self._send(watcher.drain() + self._bookmark(watcher.final_revision))
+                if self.bookmarks and watcher.final_revision > self.after:
+                    await self._send(self._bookmark(watcher.final_revision))
                 return
             now = clock.monotonic() + TIMER_SLACK
             if now >= self.deadline:

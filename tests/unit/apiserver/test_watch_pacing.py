@@ -9,6 +9,7 @@ import pytest
 
 from apiserver.storage.watchers import (
     BUSY_EVENTS_PER_FRAME,
+    CHUNK_BYTES,
     COOLDOWN_FRAMES,
     EARLY_SECONDS,
     FANOUT_BATCH,
@@ -156,6 +157,21 @@ async def test_a_slow_reader_leaves_it_to_the_stream() -> None:
     assert await watcher.wait(3.0)
     await asyncio.sleep(0.01)
     assert (watcher.drain(), connection.sent) == (b"0;1;", [])
+
+
+@pytest.mark.looptime(True)
+async def test_what_exceeds_a_chunk_is_left_to_the_stream_at_once() -> None:
+    connection, loop = Connection(), asyncio.get_running_loop()
+    watcher = Watcher(sink=connection)
+
+    def push() -> None:
+        watcher.push(bytes(CHUNK_BYTES))
+        watcher.push(b"rest")
+
+    loop.call_at(1.001, push)
+    assert await watcher.wait(3.0)
+    assert loop.time() < 2.0
+    assert ([len(data) for _, data in connection.sent], watcher.drain()) == ([CHUNK_BYTES], b"rest")
 
 
 @pytest.mark.looptime(True)

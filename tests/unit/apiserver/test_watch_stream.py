@@ -14,7 +14,7 @@ from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import ResponseFormat
 from apiserver.request.traffic_recorder import TrafficRecorder
 from apiserver.storage.reflector import Reflector, resource_version_too_large
-from apiserver.storage.watchers import Watcher
+from apiserver.storage.watchers import CHUNK_BYTES, Watcher
 from apiserver.verbs.render import Renderer
 from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since, watch
 from kinds import table
@@ -90,6 +90,58 @@ async def test_a_bookmark_overtakes_no_event_of_a_slow_client() -> None:
     cache: Any = SimpleNamespace(applied_revision=lambda revision: revision)
     await WatchStream(core, exchange, cache, watcher, renderer, 30.0, True)._stream_events()
     assert sent == [b"event-8", b"event-9", b"bookmark-9"]
+
+
+class SlowClient:
+    """The client of a watch that is 10 MB behind, and that the server has closed at revision 9."""
+
+    def __init__(self, seconds_per_send: float = 0.0, leaves: bool = False) -> None:
+        self.events = [b"%099999d;" % number for number in range(100)]
+        self.sent: list[bytes] = []
+        self.clock = ManualClock()
+        self._seconds_per_send = seconds_per_send
+        self._leaves = leaves
+
+    async def _send(self, message: Any) -> None:
+        self.sent.append(message["body"])
+        self.clock.advance(self._seconds_per_send)
+
+    async def _receive(self) -> Any:
+        if not self._leaves:
+            await asyncio.Event().wait()
+        return {"type": "http.disconnect"}
+
+    async def watch(self, initial: bool = False) -> bytes:
+        """Returns the response's body. The events are the initial state if `initial`, and otherwise the backlog."""
+        watcher = Watcher()
+        for event in () if initial else self.events:
+            watcher.push(event)
+        watcher.close(final_revision=9)
+        core: Any = SimpleNamespace(clock=self.clock)
+        exchange: Any = SimpleNamespace(started=True, is_paused=False, path="", send=self._send, receive=self._receive)
+        exchange.check_single, exchange.push = lambda: None, lambda data: False
+        renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark-%d" % revision)
+        stream = WatchStream(core, exchange, core, watcher, renderer, 30.0, True)
+        await stream.run((event * 3 for event in self.events if initial), None, "")
+        return b"".join(self.sent)
+
+
+async def test_a_backlog_is_sent_in_chunks_and_before_the_last_bookmark() -> None:
+    """Each watch would otherwise hold its own copy of up to 64 MiB."""
+    client = SlowClient()
+    assert await client.watch() == b"".join(client.events) + b"bookmark-9"
+    assert max(map(len, client.sent)) < 2 * CHUNK_BYTES
+
+
+async def test_a_watch_that_times_out_within_its_backlog_has_no_bookmark() -> None:
+    client = SlowClient(seconds_per_send=10.0)
+    assert await client.watch() == b"".join(client.events[:9])
+
+
+@pytest.mark.parametrize("initial", [False, True], ids=["backlog", "initial state"])
+async def test_nothing_more_is_copied_for_a_client_that_has_left(initial: bool) -> None:
+    """When many stalled clients leave at once, that work would block all other requests."""
+    assert len(await SlowClient(leaves=True).watch(initial)) < 4 * CHUNK_BYTES
 
 
 @pytest.mark.parametrize("initial", [False, True])

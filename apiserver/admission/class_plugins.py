@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from apimachinery import Obj, errors
+from apimachinery import Obj
 from apimachinery.fields import quote
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.chain import CORE, PODS, Plugin, admission_denied
@@ -234,10 +234,8 @@ class RuntimeClass(Plugin):
 
     async def _get_runtime_class(self, request: AdmissionRequest, spec: dict[str, Any]) -> Obj | None:
         name = spec.get("runtimeClassName")
-        if name is None:
+        if not name:  # validation rejects an empty name, and says which field has it
             return None
-        if not name:
-            raise errors.bad_request("resource name may not be empty")
         runtime_class = await self._objects.find(require("node.k8s.io/v1", "runtimeclasses"), "", name)
         if runtime_class is None:
             raise admission_denied(request, f"pod rejected: RuntimeClass {quote(name)} not found")

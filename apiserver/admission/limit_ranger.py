@@ -37,6 +37,9 @@ class LimitRanger(Plugin):
             return
         if request.old is not None and "deletionTimestamp" in request.old["metadata"]:
             return
+        # A LimitRange that is newer than a PVC must not block its other updates (upstream PR 142170, for 1.38).
+        if request.info.plural == "persistentvolumeclaims" and _keeps_pvc_requests(request):
+            return
         for limit_range in self._objects.list(require("v1", "limitranges"), request.namespace):
             yield (limit_range.get("spec") or {}).get("limits") or []
 
@@ -85,10 +88,17 @@ def pod_violations(pod: Obj, limit_range: list[Obj]) -> Iterator[str]:
 
 def pvc_violations(claim: Obj, limit_range: list[Obj]) -> Iterator[str]:
     """Yields a message for each LimitRange constraint that the PVC violates."""
-    requests = parse_resource_list(((claim.get("spec") or {}).get("resources") or {}).get("requests"))
     for limit in limit_range:
         if limit.get("type") == "PersistentVolumeClaim":
-            yield from _violations(limit, requests, None)
+            yield from _violations(limit, _pvc_requests(claim), None)
+
+
+def _pvc_requests(claim: Obj) -> ResourceList:
+    return parse_resource_list(((claim.get("spec") or {}).get("resources") or {}).get("requests"))
+
+
+def _keeps_pvc_requests(request: AdmissionRequest) -> bool:
+    return request.old is not None and _pvc_requests(request.old) == _pvc_requests(request.new)
 
 
 def _violations(limit: Obj, requests: ResourceList, limits: ResourceList | None) -> Iterator[str]:

@@ -10,7 +10,6 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from component_base.backoff import next_delay
 from controller_manager import conditions, controller_revisions
 from controller_manager.daemonset import placement
 from controller_manager.daemonset.placement import HASH_LABEL, DaemonSet, new_daemon_pod, target_node_name
@@ -22,6 +21,7 @@ from controller_manager.daemonset.rollout import (
     compute_pod_changes,
     rolling_update_step,
 )
+from controller_manager.failed_pod_backoff import FailedPodBackoff
 from controller_manager.ownership import (
     ControllerOwner,
     claim_objects,
@@ -37,8 +37,6 @@ from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Event,
 COLLECTION, PODS = "/apis/apps/v1/daemonsets", "/api/v1/pods"
 #: The most creations or deletions in one plan, as in upstream.
 BURST_REPLICAS = 250
-#: Exponential backoff, in seconds, for pods that keep failing on a node.
-INITIAL_BACKOFF, MAX_BACKOFF = 1.0, 900.0
 
 
 class DaemonSetController(Controller):
@@ -55,8 +53,7 @@ class DaemonSetController(Controller):
         )
         self._pods.add_index("controller", index_by_controller)
         self._revisions.add_index("controller", index_by_controller)
-        #: (DaemonSet UID, node) -> (when its failed pod may be deleted, the current backoff).
-        self._failed_pod_backoff: dict[tuple[str, str], tuple[float, float]] = {}
+        self._backoff = FailedPodBackoff()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._daemonsets.add_key_handler(enqueue)
@@ -159,10 +156,11 @@ class DaemonSetController(Controller):
         actions: list[Action] = []
         requeue_after: float | None = None
         for pod in changes.terminal:
-            wait = self._backoff_remaining(owner.meta.uid, pod, rollout.now) if pod.status.phase == "Failed" else 0.0
-            if wait > 0:
-                requeue_after = min_delay(wait, requeue_after)
-                continue
+            if pod.status.phase == "Failed":
+                delay = self._backoff.delay((owner.meta.uid, target_node_name(pod)), rollout.hash, [pod], rollout.now)
+                if delay.pods:
+                    requeue_after = min_delay(delay.seconds, requeue_after)
+                    continue
             description = f"{pod.metadata.namespace}/{pod.metadata.name} on node {target_node_name(pod)}"
             event = "Normal", "SucceededDaemonPod", f"Found succeeded daemon pod {description}, will try to delete it"
             if pod.status.phase == "Failed":
@@ -183,19 +181,6 @@ class DaemonSetController(Controller):
                 )
             )
         return actions, requeue_after
-
-    def _backoff_remaining(self, uid: str, pod: Pod, now: float) -> float:
-        """Returns the seconds until a failed pod may be deleted. If that is 0, doubles the backoff."""
-        backoff_key = (uid, target_node_name(pod))
-        self._failed_pod_backoff = {
-            key: entry for key, entry in self._failed_pod_backoff.items() if now <= entry[0] + 2 * MAX_BACKOFF
-        }
-        retry_at, delay = self._failed_pod_backoff.get(backoff_key, (0.0, 0.0))
-        if now < retry_at:
-            return retry_at - now
-        delay = next_delay(delay, INITIAL_BACKOFF, MAX_BACKOFF)
-        self._failed_pod_backoff[backoff_key] = (now + delay, delay)
-        return 0.0
 
 
 def _scheduling_fields(node: Node) -> tuple[Any, ...]:

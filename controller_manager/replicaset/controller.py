@@ -3,6 +3,7 @@ pkg/controller/replicaset).
 
 - Pods that match and have no controller are adopted, others released. Nothing else happens until the watch shows that.
 - Pods that are missing are created, surplus ones deleted: the least valuable first (`pods_to_delete`).
+- Pods that the kubelet keeps rejecting are replaced with a backoff, unlike in upstream.
 - Rejected writes appear in the condition ReplicaFailure, with the message of the first error: later ones name other
   pods. The status is written only if it has changed. It waits for the next pod to be ready for minReadySeconds.
 - A set that is being deleted only keeps its status.
@@ -17,6 +18,7 @@ from typing import Any
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from controller_manager import conditions, views
+from controller_manager.failed_pod_backoff import Delay, FailedPodBackoff, is_rejected
 from controller_manager.ownership import (
     ControllerOwner,
     claim_objects,
@@ -28,7 +30,7 @@ from controller_manager.ownership import (
 from controller_manager.views import Pod, find_condition
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Plan, min_delay
 from kubeclient.views import LabelSelector
 
 #: The most creations or deletions in one plan, as in upstream.
@@ -60,6 +62,7 @@ class ReplicaSetController(Controller):
         self._pods.add_index("controller", index_by_controller)
         self._replica_sets.add_index("controller", index_by_controller)
         self._failures: dict[str, str] = {}
+        self._backoff = FailedPodBackoff()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._replica_sets.add_key_handler(enqueue)
@@ -79,16 +82,28 @@ class ReplicaSetController(Controller):
         owned, claims = claim_objects(owner, replica_set_selector(replica_set), candidates, "/api/v1/pods")
         active = [pod for pod in owned if pod.metadata.deletionTimestamp is None]
         can_scale = replica_set.metadata.deletionTimestamp is None and not claims
-        pod_actions = self._manage_replicas(replica_set, owner, active, now) if can_scale else []
+        delay = self._delay_rejected(replica_set, active, now)
+        pod_actions = self._manage_replicas(replica_set, owner, active, delay, now) if can_scale else []
         if not pod_actions:
             self._failures.pop(key, None)
         status = self._sync_status(replica_set, owned, active, self._failures.get(key, ""), now)
+        until_available = views.seconds_until_next_available(active, replica_set.spec.minReadySeconds, now)
         return Plan(
-            [claims, status, pod_actions],
-            views.seconds_until_next_available(active, replica_set.spec.minReadySeconds, now),
+            [claims, status, pod_actions, delay.rejection_events(owner)], min_delay(until_available, delay.seconds)
         )
 
-    def _manage_replicas(self, replica_set: Any, owner: ControllerOwner, active: list[Pod], now: float) -> list[Action]:
+    def _delay_rejected(self, replica_set: Any, active: list[Pod], now: float) -> Delay:
+        uid = replica_set.metadata.uid
+        if len(active) < replica_set.spec.replicas:
+            rejected = [pod for pod in controlled_by(self._pods, replica_set.metadata) if is_rejected(pod)]
+            return self._backoff.delay(uid, hash(bytes(replica_set.spec.template)), rejected, now)
+        if all(pod.status.phase == "Running" for pod in active):
+            self._backoff.reset(uid)
+        return Delay()
+
+    def _manage_replicas(
+        self, replica_set: Any, owner: ControllerOwner, active: list[Pod], delay: Delay, now: float
+    ) -> list[Action]:
         path = f"/api/v1/namespaces/{replica_set.metadata.namespace}/pods"
         excess = len(active) - replica_set.spec.replicas
         if not excess:
@@ -96,7 +111,8 @@ class ReplicaSetController(Controller):
         if excess < 0:
             body = owner.new_pod(views.decode_raw(replica_set.spec.template))
             events = owner.create_events
-            return [Create(path, body, events=events) for _ in range(min(-excess, BURST_REPLICAS))]
+            missing = -excess - len(delay.pods)
+            return [Create(path, body, events=events) for _ in range(min(missing, BURST_REPLICAS))]
         to_delete = pods_to_delete(active, self._related_pods(replica_set), min(excess, BURST_REPLICAS), now)
         return [
             Delete(f"{path}/{pod.metadata.name}", pod.metadata.uid, events=owner.delete_events) for pod in to_delete

@@ -5,7 +5,8 @@
 - `persistentVolumeClaimRetentionPolicy`: the PVCs of a scaled-down pod become owned by that pod before it is deleted;
   other PVCs are owned by the StatefulSet or by nothing. A recreated pod waits until its predecessor's stale PVCs are
   gone.
-- Terminal pods are deleted and recreated. A StatefulSet that is being deleted only gets status updates.
+- Terminal pods are deleted and recreated; unlike in upstream, with a backoff if the kubelet keeps rejecting them.
+- A StatefulSet that is being deleted only gets status updates.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,6 +14,7 @@ from collections.abc import Callable, Sequence
 from contracts.volumes import CLAIMS, PersistentVolumeClaim
 from controller_manager import conditions, controller_revisions
 from controller_manager.controller_revisions import ControllerRevision
+from controller_manager.failed_pod_backoff import Delay, FailedPodBackoff, is_rejected
 from controller_manager.ownership import (
     ControllerOwner,
     claim_objects,
@@ -32,7 +34,18 @@ from controller_manager.statefulset.rollout import (
 from controller_manager.views import Pod, decode_raw, seconds_until_next_available
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, OutcomeEvents, Patch, Plan
+from kubeclient.reconcile_plan import (
+    EMPTY_PLAN,
+    Action,
+    Batches,
+    Create,
+    Delete,
+    Event,
+    OutcomeEvents,
+    Patch,
+    Plan,
+    min_delay,
+)
 from kubeclient.rest import MERGE_PATCH
 
 COLLECTION = "/apis/apps/v1/statefulsets"
@@ -49,6 +62,7 @@ class StatefulSetController(Controller):
         self._pvcs = informers.informer_for(CLAIMS, PersistentVolumeClaim)
         self._pods.add_index("controller", index_by_controller)
         self._revisions.add_index("controller", index_by_controller)
+        self._backoff = FailedPodBackoff()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._statefulsets.add_key_handler(enqueue)
@@ -97,7 +111,9 @@ class StatefulSetController(Controller):
             if statefulset.status.currentRevision in by_name
             else revision_history.name
         )
-        rollout = StatefulRollout(statefulset, current, revision_history.name, now)
+        delay = self._delay_rejected(statefulset, revision_history.name, pods, now)
+        delayed = frozenset(pod.metadata.uid for pod in delay.pods)
+        rollout = StatefulRollout(statefulset, current, revision_history.name, now, delayed)
         new_status = calculate_status(rollout, pods, revision_history.collisions)
         status_patch = conditions.plan_status_update(statefulset, COLLECTION, new_status)
         if statefulset.metadata.deletionTimestamp is not None:
@@ -114,13 +130,16 @@ class StatefulSetController(Controller):
             status_patch,
             *updates,
             revision_deletions,
+            delay.rejection_events(owner),
         ]
-        return Plan(
-            batches,
-            seconds_until_next_available(pods, statefulset.spec.minReadySeconds, now),
-            creations,
-            stop_on_error=True,
-        )
+        until_available = seconds_until_next_available(pods, statefulset.spec.minReadySeconds, now)
+        return Plan(batches, min_delay(until_available, delay.seconds), creations, stop_on_error=True)
+
+    def _delay_rejected(self, statefulset: StatefulSet, revision: str, pods: Sequence[Pod], now: float) -> Delay:
+        uid = statefulset.metadata.uid
+        if len(pods) == statefulset.spec.replicas and all(pod.status.phase == "Running" for pod in pods):
+            self._backoff.reset(uid)
+        return self._backoff.delay(uid, revision, [pod for pod in pods if is_rejected(pod)], now)
 
     def _plan_creations(
         self,

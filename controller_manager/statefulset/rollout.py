@@ -36,6 +36,8 @@ class StatefulRollout:
     #: Like `current_revision`, the name of a ControllerRevision.
     update_revision: str
     now: float
+    #: The UIDs of rejected pods whose replacement has to wait.
+    delayed: frozenset[str] = frozenset()
 
     def is_pod_available(self, pod: Pod | None) -> bool:
         if pod is None or pod.metadata.deletionTimestamp is not None or pod.status.phase != "Running":
@@ -103,7 +105,7 @@ def _process_replicas(rollout: StatefulRollout, replicas: Sequence[Pod | None], 
         if pod is None or pod.is_terminal:
             if pod is None:
                 changes.create.append(pod_ordinal)
-            elif pod.metadata.deletionTimestamp is None:
+            elif pod.metadata.deletionTimestamp is None and pod.metadata.uid not in rollout.delayed:
                 changes.delete.append(pod)
             if rollout.is_ordered:
                 return False
@@ -125,8 +127,8 @@ def _process_condemned(
 ) -> bool:
     changes.update_pvc_owners += condemned
     if not rollout.is_ordered:
-        if not changes.create:  # create first: if that is rejected, the condemned pods stay
-            changes.delete += [pod for pod in condemned if pod.metadata.deletionTimestamp is None]
+        # Also while pods are missing, since they may need the quota that these use (upstream PR 141057, for 1.38).
+        changes.delete += [pod for pod in condemned if pod.metadata.deletionTimestamp is None]
         return True
     unavailable = [pod for pod in [*replicas, *reversed(condemned)] if not rollout.is_pod_available(pod)]
     for pod in condemned[:1]:

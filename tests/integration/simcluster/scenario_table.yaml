@@ -122,12 +122,13 @@
   - create: *agent
   - {node: a, patch: {spec: {taints: [{key: x, value: "y", effect: NoSchedule}]}}}
   ends: {DaemonSet agent: {status: {numberMisscheduled: 0, desiredNumberScheduled: 4, numberReady: 4}}}
-- shows: a database that gets other numbers keeps its pods while the new ones are refused
+# Until 1.37, upstream keeps the pod (kubernetes/kubernetes#141057).
+- shows: a database that gets other numbers deletes its surplus pod although the new one is refused
   scenario:
   - create: {<<: *db, spec: {serviceName: db, podManagementPolicy: Parallel, selector: {matchLabels: {app: db}}, template: {metadata: {labels: {app: db}}, spec: *containers}}}
   - create: {apiVersion: v1, kind: LimitRange, metadata: {name: limits}, spec: {limits: [{type: Pod, max: {cpu: "2"}}]}}
   - {patch: {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {ordinals: {start: 1}}}}
-  ends: {StatefulSet db: {status: {replicas: 1, readyReplicas: 1}}, Pod db-0: {status: {phase: Running}}}
+  ends: {StatefulSet db: {status: {replicas: 0, observedGeneration: 2}}, Pod db-0: null}
 - shows: a Service tells that its endpoints are refused
   scenario:
   - create:

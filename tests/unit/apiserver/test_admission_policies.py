@@ -255,8 +255,27 @@ class TestLimitRanger:
         error = await expect_rejection(chain, request("persistentvolumeclaims", claim))
         assert error.message.endswith("maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi")
 
+    async def test_an_older_pvc_can_be_updated_but_not_grow(
+        self, objects: MemoryObjects, chain: AdmissionChain
+    ) -> None:
+        limit = {"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}}
+        objects.put("limitranges", "l", "web", spec={"limits": [limit]})
+        old, same, larger = (
+            {
+                "metadata": {"name": "x", "labels": {"size": size}},
+                "spec": {"resources": {"requests": {"storage": size}}},
+            }
+            for size in ("2Gi", "2048Mi", "3Gi")
+        )
+        await admit(chain, request("persistentvolumeclaims", same, operation=Operation.UPDATE, old=old))
+        growth = request("persistentvolumeclaims", larger, operation=Operation.UPDATE, old=old)
+        assert (await expect_rejection(chain, growth)).message.endswith("is 1Gi, but request is 3Gi")
+
 
 class TestRuntimeClass:
+    async def test_leaves_an_empty_name_to_validation(self, chain: AdmissionChain) -> None:
+        assert (await admit(chain, request("pods", pod(runtimeClassName=""))))["spec"]["runtimeClassName"] == ""
+
     async def test_writes_overhead_and_scheduling(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         objects.put(
             "runtimeclasses",

@@ -335,10 +335,13 @@ def test_a_failed_pod_that_waits_for_its_deletion_holds_up_no_update() -> None:
     two = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}
     world = DaemonSetHarness(node("n1"), node("n2"), node("n3"), updateStrategy=two)
     world.settle(KEY)
+    world.image("v2")
     for _ in range(2):
         world.finish(world.on("n1")[0], "Failed")
-        world.settle(KEY)
-    world.image("v2")
+        world.step(KEY)
+        world.step(KEY)
+    assert "v1" in world.images()
     world.settle(KEY)
-    assert world.images() == ["v1", "v2", "v2"]
+    assert world.images() == ["v2", "v2", "v2"]
+    assert world.pods[world.on("n1")[0]]["status"]["phase"] == "Failed"
     assert world.step(KEY).requeue_after == 1.0

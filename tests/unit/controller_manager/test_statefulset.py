@@ -450,3 +450,15 @@ def test_claim_templates_replace_only_the_volumes_of_their_names() -> None:
     world.settle(KEY)
     volumes = world.pods["db-0"]["spec"]["volumes"]
     assert sorted((volume["name"], "emptyDir" in volume) for volume in volumes) == [("cache", True), ("data", False)]
+
+
+def test_parallel_deletes_a_surplus_pod_whose_quota_a_missing_one_needs() -> None:
+    world = StatefulSetHarness(replicas=2, podManagementPolicy="Parallel", ordinals={"start": 1})
+    world.settle(KEY)
+    world.refused = "db-0"
+    world.change(SETS, "db", ordinals={"start": 0})
+    world.step(KEY)
+    assert list(world.pods) == ["db-1"]
+    world.refused = ""
+    world.settle(KEY)
+    assert sorted(world.pods) == ["db-0", "db-1"]

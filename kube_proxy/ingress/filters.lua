@@ -115,20 +115,38 @@ local function charge(txn, namespace, cost)
   return true
 end
 
+local function has_password(txn, users, user, password)
+  local apr1 = users.apr1 and users.apr1[user]
+  return apr1 and is_apr1(txn, password, apr1) or txn.f:http_auth(users.list) == 1
+end
+
+-- The user whose hash is computed for an unknown name, so that neither the time nor the budget reveals which names exist.
+-- Hashes can differ in cost, so a name always gets the same user. Clients cannot tell which: `list` derives from the hashes.
+local function decoy_for(txn, users, name)
+  local number = string.unpack("<I4", txn.c:sha2(users.list .. name, 256))
+  return users.names[number % #users.names + 1]
+end
+
 -- The status for a request without valid credentials. A verified password is cached for the client's address, so that
 -- those who are logged in need no budget. A wrong one clears the entry, or the cache would allow unlimited guesses.
 local verified, logins = {}, 0
 local function check_password(txn, users)
   local user, password = txn.f:http_auth_user() or "", txn.f:http_auth_pass() or ""
-  local cost = users.costs[user]
-  if not cost or #password > MAX_PASSWORD then return 401 end
+  if user == "" or not users.names or #password > MAX_PASSWORD then return 401 end
   local key = users.list .. user .. " " .. txn.f:src()
   local fingerprint = txn.c:sha2(key .. password, 256)
   if verified[key] == fingerprint then return end
   verified[key] = nil
+  local decoy = decoy_for(txn, users, user)
+  local cost = users.costs[user] or users.costs[decoy]
   if not charge(txn, users.namespace or "", cost + #password / 16) then return 429 end
-  local apr1 = users.apr1 and users.apr1[user]
-  if not (apr1 and is_apr1(txn, password, apr1) or txn.f:http_auth(users.list) == 1) then return 401 end
+  if not users.costs[user] then
+    -- HAProxy hashes only the credentials in this header. The request is denied whatever the result.
+    txn.http:req_set_header("authorization", "Basic " .. txn.c:base64(decoy .. ":" .. password))
+    has_password(txn, users, decoy, password)
+    return 401
+  end
+  if not has_password(txn, users, user, password) then return 401 end
   logins = logins + 1
   if logins > MAX_CLIENTS then verified, logins = {}, 0 end
   verified[key] = fingerprint

@@ -490,7 +490,13 @@ def to_lua(value: object) -> str:
             apr1_hashes = dict(line.split(":") for line in value.lines if routes.APR1 in line)
             costs = {line.partition(":")[0]: routes.estimate_password_check_ms(line) for line in value.lines}
             return to_lua(
-                {"list": short_sha256(repr(value)), "apr1": apr1_hashes, "costs": costs, "namespace": value.namespace}
+                {
+                    "list": short_sha256(repr(value)),
+                    "apr1": apr1_hashes,
+                    "costs": costs,
+                    "names": list(costs),
+                    "namespace": value.namespace,
+                }
             )
         case routes.RouteAccessPolicy():
             return to_lua(asdict(value) | {"id": short_sha256(repr(value))})

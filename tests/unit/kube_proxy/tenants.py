@@ -206,8 +206,8 @@ class Tenants(ControllerHarness):
         writer.close()
         return str(subject["commonName"])
 
-    async def log_in(self, host: str, password: str, source: str = "127.0.0.1") -> int:
+    async def log_in(self, host: str, password: str, source: str = "127.0.0.1", user: str = "ann") -> int:
         transport = httpx.AsyncHTTPTransport(local_address=source, verify=False)
         async with httpx.AsyncClient(transport=transport, trust_env=False, timeout=SECONDS) as client:
             url = f"http://127.0.0.1:{self.harness.http}"
-            return (await client.get(url, headers={"host": host}, auth=("ann", password))).status_code
+            return (await client.get(url, headers={"host": host}, auth=(user, password))).status_code

@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import socket
 import ssl
+from pathlib import Path
 
 import pytest
 
@@ -13,7 +14,7 @@ from contracts.routes import ClientCertValidation, RouteBackend, SiteCertificate
 from controller_manager.addons.ingress.views import INGRESSES
 from tests.support.waiting import SECONDS
 from tests.unit.kube_proxy.ingress import test_tls as tls
-from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT, CASES, OURS, REFUSES
+from tests.unit.kube_proxy.ingress.test_nginx_annotations import APR1, BCRYPT, CASES, OURS, REFUSES
 from tests.unit.kube_proxy.ingress_harness import ProxyHarness, Server, to
 from tests.unit.kube_proxy.tenants import NAMESPACES, SERVICES, Tenants, listener, nginx
 
@@ -208,6 +209,28 @@ async def test_password_checks_have_a_cpu_budget(tenants: Tenants) -> None:
     many_clients = await asyncio.gather(*(tenants.log_in("a.test", "wrong", f"127.0.1.{n}") for n in range(1, 40)))
     assert 429 in many_clients
     assert [await tenants.log_in(f"{name}.test", "secret") for name in "aaabc"] == [200, 200, 200, 200, 503]
+
+
+async def test_an_unknown_user_costs_as_much_as_a_wrong_password(tenants: Tenants) -> None:
+    for name, hashed in {"a": SLOW_BCRYPT, "b": APR1}.items():
+        tenants.secret(f"{name}/{name}", {"auth": f"ann:{hashed}".encode()})
+        tenants.ingress(f"{name}/{name}", f"{name}.test/", nginx(auth_type="basic", auth_secret=name))
+    await tenants.sync()
+    assert await tenants.who(*["a.test/"] * 12) == ["401"] * 12, "a request without credentials needs no budget"
+    stat = Path(f"/proc/{await tenants.harness.process.worker_pid()}/stat")
+
+    def cpu_ticks() -> int:
+        return sum(map(int, stat.read_text().split()[13:15]))
+
+    used = {}
+    for user, source in {"ann": "127.0.0.2", "bob": "127.0.0.3"}.items():
+        before = cpu_ticks()
+        statuses = await asyncio.gather(*(tenants.log_in("a.test", "wrong", source, user) for _ in range(12)))
+        used[user] = cpu_ticks() - before
+        assert set(statuses) == {401, 429}, user
+    assert used["bob"] > used["ann"] / 4, "without a hash, it is a hundredth"
+    for host in ("a.test", "b.test"):
+        assert [await tenants.log_in(host, "secret", user=user) for user in ("bob", "ann")] == [401, 200]
 
 
 async def test_the_rate_limit_counts_denied_requests(tenants: Tenants) -> None:

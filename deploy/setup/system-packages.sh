@@ -17,7 +17,7 @@ if [[ ! -d /sys/module/wireguard ]] && ! modprobe -nq wireguard 2>/dev/null; the
 if grep -qs Y /sys/module/apparmor/parameters/enabled; then package_of[apparmor_parser]=apparmor; fi
 declare -A only_tests=(
   [etcdctl]=etcd-client [etcd]=etcd-server [docker-registry]=docker-registry [curl]=curl [mkfs.ext4]=e2fsprogs
-  [openssl]=openssl [buildah]=buildah [dbus-daemon]=dbus-daemon [bindfs]=bindfs [catatonit]=catatonit
+  [openssl]=openssl [buildah]=buildah [dbus-daemon]=dbus-daemon [bindfs]=bindfs [catatonit]=catatonit [mergerfs]=mergerfs
   [restic]=restic [rclone]=rclone [pebble]=pebble
 )
 

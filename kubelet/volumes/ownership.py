@@ -45,15 +45,21 @@ def apply_fs_group(path: Path, group: int | None, *, only_if_root_differs: bool 
 
 
 def _set_group(parent: int, name: str, group: int) -> None:
+    """Changes only what differs: chown and chmod set the ctime, so that backups and replicas read the file again."""
     entry = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
     try:
         file_stat = os.fstat(entry)
+        has_other_group = file_stat.st_gid != group
         if stat.S_ISLNK(file_stat.st_mode):
-            os.chown(name, -1, group, dir_fd=parent, follow_symlinks=False)
-        else:
-            fd_path = f"/proc/self/fd/{entry}"  # the only way to change a file that is opened with O_PATH
+            if has_other_group:
+                os.chown(name, -1, group, dir_fd=parent, follow_symlinks=False)
+            return
+        fd_path = f"/proc/self/fd/{entry}"  # the only way to change a file that is opened with O_PATH
+        if has_other_group:
             os.chown(fd_path, -1, group)
-            extra_mode = DIRECTORY_MODE if stat.S_ISDIR(file_stat.st_mode) else FILE_MODE
-            os.chmod(fd_path, stat.S_IMODE(file_stat.st_mode) | extra_mode)
+        mode = stat.S_IMODE(file_stat.st_mode)
+        extra_mode = DIRECTORY_MODE if stat.S_ISDIR(file_stat.st_mode) else FILE_MODE
+        if has_other_group or mode | extra_mode != mode:  # chown has cleared the set-ID bits
+            os.chmod(fd_path, mode | extra_mode)
     finally:
         os.close(entry)

@@ -21,6 +21,7 @@ from skiff.backup import worker_passwords
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from tests.e2e.test_disaster_recovery import TOOLS, join, kubectl, shell, skiff, start_s3
+from tests.support.fake_nas import mergerfs
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
@@ -54,7 +55,7 @@ psql -Atc "select count(*), (select sum(delta) from pgbench_history) = all(array
 ENVIRONMENT = {"PATH": "/opt/bin:/bin:/usr/bin", "PGHOST": "/tmp", "PGUSER": "postgres", "PGDATA": "/data/pg"}
 
 
-def deploy(control_plane: Host, node: Host, script: str, tools: Path = TOOLS) -> None:
+def deploy(control_plane: Host, node: Host, script: str, tools: Path = TOOLS, user: int = 65534) -> None:
     """Runs a script in the pod app-0, in a namespace of the node's name. One failed probe would end the pod."""
     paths = {
         "/opt": tools,
@@ -79,7 +80,7 @@ def deploy(control_plane: Host, node: Host, script: str, tools: Path = TOOLS) ->
     pod = {
         "nodeSelector": {"kubernetes.io/hostname": node.name},
         "restartPolicy": "Never",
-        "securityContext": {"runAsUser": 65534},
+        "securityContext": {"runAsUser": user},
         "containers": [container],
         "volumes": [*volumes, {"name": "data", "persistentVolumeClaim": {"claimName": "app-0"}}],
     }
@@ -174,6 +175,21 @@ class Site:
         damage = (postgres_damage if node is self.b else sqlite_damage)(volume)
         print(mark[0], damage or "intact", *re.findall("may be corrupt: .*", backup.stderr), flush=True)
         return mark[1], damage
+
+
+def test_a_busy_database_on_mergerfs_is_restored_intact(tmp_path: Path) -> None:
+    with mergerfs(tmp_path / "disks", tmp_path / "pool"), lan_hosts("10.89.94", "a", "spare") as (node, spare):
+        location = node.directory.parent / "repository"
+        create_repository(location, "main")
+        node.environment["RESTIC_PASSWORD"] = spare.environment["RESTIC_PASSWORD"] = "main"
+        skiff(node, "up", "--no-kubeconfig", node.cgroup_flag, f"--volumes-dir={tmp_path}/pool/volumes")
+        deploy(node, node, SQLITE, user=0)  # mergerfs lets no other user through the private volumes directory
+        shell(node, "ls /tmp/ready", node.name)
+        for _ in range(4):
+            backup = node.skiff("backup", "create", f"--repository={location}", timeout=900)
+            mark, volume = restore_volume(spare, node, str(location), backup.stdout + backup.stderr)
+            assert (mark[1], sqlite_damage(volume)) == ("consistent", ""), backup
+        assert kubectl(node, "get", "pods", "-A", "-ojsonpath={..phase}") == b"Running"
 
 
 @pytest.fixture(scope="module")

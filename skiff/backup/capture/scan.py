@@ -211,8 +211,9 @@ def scan(
         window, excluded=excluded, max_memory_bytes=memory_limit() - sum(other.memory_bytes for other in others)
     )
     shared = earlier.packed if isinstance(earlier, Entries) else {}
-    for path, info in walk(volume, excluded):
+    for path, listed in walk(volume, excluded):
         check_time()
+        info = flush_if_mapped(volume, path, listed, mapped_inodes)
         if not path and not stat.S_ISDIR(info.st_mode):  # as when a pool has just imported its files
             raise CaptureError("it was replaced while it was read; try again")
         result.add(path, info, shared.get(path))
@@ -222,6 +223,24 @@ def scan(
         if info.st_ctime_ns >= window.since_ns or info.st_ino in mapped_inodes:
             result.has_racy_files |= window.covers(Entry.from_stat(info))
     return result
+
+
+def flush_if_mapped(volume: Path, path: str, info: os.stat_result, mapped_inodes: frozenset[int]) -> os.stat_result:
+    """Opens and closes a mapped file, and returns its metadata afterwards. Returns `info` for other entries.
+
+    FUSE filesystems such as mergerfs write a mapping's dirty pages when any process closes the file, and set its ctime
+    only then. If our own copy caused that, it would look like another writer.
+    """
+    if info.st_ino not in mapped_inodes or not stat.S_ISREG(info.st_mode):
+        return info
+    # If it has vanished or is unreadable, the copy finds that too.
+    with suppress(OSError), closing(TreeCursor(volume)) as tree:
+        with open_regular(tree.locate(path), os.O_RDONLY | os.O_NONBLOCK):
+            pass
+        flushed = os.lstat(tree.locate(path))
+        if (flushed.st_ino, flushed.st_mode) == (info.st_ino, info.st_mode):
+            return flushed
+    return info
 
 
 def wait_for_writes(volume: Path, current: Scan) -> None:

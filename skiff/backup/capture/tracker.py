@@ -12,7 +12,17 @@ from pathlib import Path
 
 from component_base.fanotify import Changes, FilesystemWatch
 from component_base.safe_paths import TreeCursor
-from skiff.backup.capture.scan import Entry, Scan, changed_entries, is_entered, is_excluded, racy_window, scan, walk
+from skiff.backup.capture.scan import (
+    Entry,
+    Scan,
+    changed_entries,
+    flush_if_mapped,
+    is_entered,
+    is_excluded,
+    racy_window,
+    scan,
+    walk,
+)
 
 
 class Tracker:
@@ -167,7 +177,7 @@ class Tracker:
         parent = current.entries.get(path.rpartition("/")[0])
         has_parent = not path or (parent is not None and stat.S_ISDIR(parent.mode))
         if info and has_parent and not stat.S_ISSOCK(info.st_mode):
-            current.add(path, info)
+            current.add(path, flush_if_mapped(self._volume, path, info, current.window.mapped_inodes))
             current.check_capturable()
             inodes.add(info.st_ino)
             self._suspects.add(path)

@@ -278,6 +278,20 @@ def test_a_changed_fs_group_is_a_root_mismatch(key: Path, monkeypatch: pytest.Mo
     assert assigned.get(key.resolve()) == group
 
 
+def test_fs_group_changes_only_the_files_that_lack_it(key: Path) -> None:
+    data = key.parents[1]
+    (data / "shortcut").symlink_to(key)
+    (data / "photo").touch()
+    apply_fs_group(data, os.getgid())
+    key.chmod(0o600)
+    before = {path: path.lstat().st_ctime_ns for path in (data, *data.rglob("*"))}
+    while key.stat().st_ctime_ns <= max(before.values()):  # until the kernel's next tick
+        key.touch()
+    apply_fs_group(data, os.getgid())
+    assert [path for path, ctime in before.items() if path.lstat().st_ctime_ns != ctime] == [key]
+    assert mode(key) == 0o660
+
+
 async def test_volumes_are_measured_except_the_hosts_own(tmp_path: Path, key: Path) -> None:
     created = volumes(tmp_path, key.parents[1])
     scratch = {"name": "scratch", "emptyDir": {}}

@@ -5,6 +5,7 @@ import difflib
 import errno
 import gc
 import importlib
+import os
 import sys
 from types import ModuleType
 from typing import Any
@@ -51,6 +52,9 @@ COMMAND_LOCATIONS = {
 
 #: The commands that also run on macOS.
 PORTABLE_COMMANDS = ("cluster", "dev", "image", "completion")
+
+#: These also write files for the user, who may want them private.
+_USER_FILE_COMMANDS = ("backup", "cluster", "compose", "image", "kubeconfig", "support-bundle")
 
 #: Minikube's command names.
 ALIASES = {"start": "up", "stop": "down"}
@@ -143,9 +147,18 @@ def root() -> None:
     Then use kubectl, or the bundled `skiffctl`. If something is wrong, run `skiff status`, or `skiffctl why` for an
     application.
     """
-    if click.get_current_context().invoked_subcommand not in ("dev", "envtest"):  # these run users' commands
+    command = click.get_current_context().invoked_subcommand
+    if command not in ("dev", "envtest"):  # these run users' commands
         subprocesses.drop_relative_search_paths()
         bundled_packages.export_to_children()
+        _set_umask(keeps_stricter=command in _USER_FILE_COMMANDS)
+
+
+def _set_umask(*, keeps_stricter: bool) -> None:
+    """Sets the usual umask. With 077, pods could not read a node's files; with 000, all users could write them."""
+    inherited = os.umask(0o022)
+    if keeps_stricter:
+        os.umask(inherited | 0o022)
 
 
 def main() -> None:

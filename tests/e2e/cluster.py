@@ -93,7 +93,11 @@ class Cluster(Host):
         flags = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig", "--metrics=pods")
         ranges = [",".join(cidrs[version] for version in VERSIONS) for cidrs in (SERVICE_CIDRS, POD_CIDRS)]
         named = () if VERSIONS == (4,) else (f"--service-cidr={ranges[0]}", f"--pod-cidr={ranges[1]}")
-        return self.skiff("up", *flags, *named, *self.flags).stdout
+        umask = os.umask(0o077)  # as on hardened hosts; no test should notice it
+        try:
+            return self.skiff("up", *flags, *named, *self.flags).stdout
+        finally:
+            os.umask(umask)
 
     def create(self) -> Self:
         """Creates the network. Its default routes lead nowhere."""

@@ -443,3 +443,11 @@ def test_pods_with_user_namespaces(newest: Kubectl, namespace: str) -> None:
         collected.add(outside)
         assert owners == ["0:0", "0:200", "0:200", "0:200", "0:0"]
     assert len(collected) == 2
+
+
+def test_a_non_root_container_can_read_its_files_whatever_the_umask_of_up(newest: Kubectl, namespace: str) -> None:
+    overrides = json.dumps({"spec": {"securityContext": {"runAsUser": 1000, "runAsGroup": 1000}}})
+    newest("run", "-n", namespace, "user", f"--image={IMAGE}", f"--overrides={overrides}", "--", "sh", "-c", FOREVER)
+    ready(newest, namespace, "user")
+    modes = newest("exec", "-n", namespace, "user", "--", "stat", "-c", "%a", "/", "/etc/resolv.conf", "/etc/hosts")
+    assert modes.stdout.split() == ["755", "644", "644"]

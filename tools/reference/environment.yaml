@@ -8,7 +8,7 @@ skiff:
   DOCKER_HOST: The Docker socket for `--container-runtime=docker`.
   RESTIC_PASSWORD: Password of the [backup repository](backup.md).
   RESTIC_PASSWORD_FILE: Default of `--password-file`.
-  ETCD_*: Flags of the [datastore](datastore.md), such as `ETCD_DATA_DIR` for `--data-dir`.
+  ETCD_*: Flags of a [datastore](datastore.md) that you start yourself, such as `ETCD_DATA_DIR` for `--data-dir`.
 skiffctl:
   KUBECONFIG: Kubeconfig files, separated by colons.
   SKIFFCTL_TRACE: If set, shows the traceback of an unexpected error.

@@ -34,7 +34,16 @@ from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.host import shared_mounts, storage_checks, systemd
 from skiff.node.host.probe import ReadinessProber
 from skiff.node.sandbox.manager import SandboxManager, is_sandboxed
-from skiff.node.supervisor import cni_switch, launch, liveness, log_rotation, periodic_tasks, status, unit_membership
+from skiff.node.supervisor import (
+    cni_switch,
+    inherited_state,
+    launch,
+    liveness,
+    log_rotation,
+    periodic_tasks,
+    status,
+    unit_membership,
+)
 from skiff.node.supervisor.hang_detection import HangDetector
 
 MIN_BACKOFF_SECONDS = 0.25
@@ -414,7 +423,10 @@ def main() -> int:
     flags.boolean("finish", False, "run `skiff up` once the components have started, as after a boot")
     values = flags.parse(sys.argv[1:])
     logs.setup("supervisor", 0)
-    for name in systemd.SESSION_VARIABLES:  # from --foreground, or from an earlier version's supervisor
+    # With --foreground, or after an earlier version's supervisor, nothing was reset. Variables, limits and priority may
+    # then be deliberate, as in a unit's drop-in, but these would break pods.
+    os.umask(inherited_state.UMASK)
+    for name in systemd.SESSION_VARIABLES:
         os.environ.pop(name, None)
     privileges.disable_core_dumps(os.getpid(), reversibly=True)
     privileges.set_oom_score_adj(os.getpid(), component_processes.DAEMON_OOM_SCORE_ADJ)

@@ -22,7 +22,7 @@ from skiff.node.config import image_pull_environment
 from skiff.node.config.component_processes import ComponentProcess
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import preflight, systemd
-from skiff.node.supervisor import status
+from skiff.node.supervisor import inherited_state, status
 
 POLL_SECONDS = 0.1
 START_TIMEOUT_SECONDS = 60.0
@@ -84,15 +84,16 @@ async def kill_supervisor(layout: Layout, clock: Clock) -> None:
 
 
 def start_detached(layout: Layout, command: Sequence[str], name: str = "supervisor") -> int:
-    """Starts a process in its own session, so that it outlives the shell. Returns its PID; `name` selects its log."""
-    log = layout.log_path(name)
-    # Images and shells often disable Python's cache of compiled files; without it each component would compile
-    # everything at each start.
-    omitted = "PYTHONDONTWRITEBYTECODE", *systemd.SESSION_VARIABLES
-    environment = {name: value for name, value in os.environ.items() if name not in omitted}
-    with log.open("ab") as output:
+    """Starts a daemon, which outlives the shell and lacks its state. Returns its PID; `name` selects its log."""
+    with layout.log_path(name).open("ab") as output:
         return subprocesses.start(
-            command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment
+            command,
+            stdin=DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+            env=inherited_state.daemon_environment(os.environ),
+            preexec_fn=inherited_state.reset,
         ).pid
 
 
@@ -133,7 +134,7 @@ def stale_components(layout: Layout) -> list[status.ProcessStatus]:
         files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
         if process.name == "containerd" and process.pid:
             files.append(layout.containerd_config)
-            if systemd.uses_session_directory(process.pid):
+            if systemd.uses_session_directory(process.pid) or inherited_state.has_strict_umask(process.pid):
                 return True
         if image_pull_environment.is_outdated(layout, process.name, process.pid):
             return True

@@ -18,8 +18,12 @@ class EnvironmentProxyTransport(httpx.AsyncBaseTransport):
         self._verify = verify
         self._transports: dict[str | None, httpx.AsyncBaseTransport] = {}
 
+    @staticmethod
+    def proxy_for(url: httpx.URL) -> str | None:
+        return from_environment(str(url), os.environ)
+
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        proxy = from_environment(str(request.url), os.environ)
+        proxy = self.proxy_for(request.url)
         if proxy not in self._transports:
             self._transports[proxy] = httpx.AsyncHTTPTransport(verify=self._verify, proxy=proxy)
         return await self._transports[proxy].handle_async_request(request)

@@ -94,6 +94,8 @@ async def serve(values: FlagValues, stop: asyncio.Event) -> None:
         # Adopt running containers before serving the first call, so that no response is incomplete.
         await backend.events.connected.wait()
         start(tasks.restart_on_failure(lambda: host_ports.maintain_host_port_rules(shim), "host ports", shim.clock))
+        if backend.check_images is not None:
+            start(tasks.restart_on_failure(backend.check_images, "image check", shim.clock))
         runtime = RuntimeService(backend)
         services = cri.DESCRIPTOR.services_by_name
         streaming_url = await runtime.streaming.start(values["streaming-address"], values["streaming-port"])

@@ -48,6 +48,8 @@ class RuntimeBackend:
     shared_images: SharedImages | None = None
     #: Describes the running pull of an image; "" if there is none.
     pull_progress: Callable[[str], str] | None = None
+    #: Checks the images that were stored before this start. None with Docker, which verifies all layers.
+    check_images: Callable[[], Awaitable[None]] | None = None
 
 
 async def retry_while_unavailable(call: Callable[[], Awaitable[T]], clock: Clock, timeout: float) -> T:

@@ -59,7 +59,7 @@ class ContainerdContainers:
             inputs = await container_inputs(shim, record.id, request, user, volumes, images)
             await containerd.create_container(
                 record.id,
-                image=request.image.names[0],
+                image=request.image.id,
                 labels=labels | kubernetes_labels(config.labels),
                 spec=container_spec(inputs, shim.traits, shim.read_seccomp_profile),
                 systemd_cgroup=shim.traits.systemd_cgroup,

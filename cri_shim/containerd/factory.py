@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from cri_shim.containerd_client import ContainerdClient
 from cri_shim.images.builtin_images import GO_ARCHITECTURES
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
+from cri_shim.images.image_check import remove_forged_images
 from cri_shim.images.image_load import ImageLoader
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.registry_hosts import RegistryHosts
@@ -94,4 +96,5 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
         events=ContainerdEvents(shim, containerd, containers, cgroups, values["containerd"].removeprefix("unix://")),
         shared_images=SharedImages(images, content, puller, values),
         pull_progress=puller.progress,
+        check_images=partial(remove_forged_images, images, content),
     )

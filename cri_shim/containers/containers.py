@@ -59,7 +59,7 @@ class ContainerLifecycle:
                 id="",
                 sandbox_id=sandbox.id,
                 config=config.SerializeToString(),
-                image_ref=image.reference,
+                image_ref=image.reference(config.image.user_specified_image or config.image.image),
                 image_id=image.id,
                 log_path=os.path.join(sandbox_config.log_directory, config.log_path) if config.log_path else "",
                 stop_signal=stop_signal,

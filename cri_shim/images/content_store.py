@@ -3,6 +3,9 @@
 A lease protects everything that a pull or load writes from garbage collection, until an image name refers to it.
 Afterwards the labels on manifests and configs keep their children alive.
 
+Snapshots are shared by diff ID, which a manifest only claims for its blobs. So each pair of blob and diff ID is
+verified once, even if the snapshot exists, and recorded in a label of the blob.
+
 containerd syncs its database but not the files that it unpacks. So the filesystem is synced before a layer is committed
 and before a name refers to new blobs, as containerd's own `image_pull_with_sync_fs` does for layers.
 """
@@ -27,7 +30,8 @@ from component_base.rpc import Code, RpcError, ignore_missing
 from component_base.tasks import to_thread_shielded
 from cri_shim.containerd_client import LEASES, ContainerdClient, containerd_service_descriptor
 from cri_shim.images.image_build import blob_path, sha256_digest
-from cri_shim.images.image_documents import ImageConfig, ImageManifest, decode_untrusted_json
+from cri_shim.images.image_documents import ImageManifest, decode_untrusted_json
+from cri_shim.images.layer_digests import Layer, image_layers, matches_diff_id
 from cri_shim.images.registry_types import Manifest
 from cri_shim.images.repair import (
     is_blob_intact,
@@ -48,6 +52,8 @@ LEASE_SECONDS = 24 * 3600
 MAX_DOCUMENT = 16 << 20
 CHUNK = 1 << 20
 GC_CONTENT = "containerd.io/gc.ref.content"
+#: A blob's verified diff ID. `Layer.decoding` follows after a dot, since the result depends on it.
+DIFF_ID_LABEL = "skiff.dev/diff-id"
 
 
 def chain_ids(diff_ids: Sequence[str]) -> list[str]:
@@ -145,10 +151,36 @@ class ContentStore:
             raise RpcError(Code.INTERNAL, f"content {digest} is not a JSON object")
         return loaded
 
-    async def size(self, digest: str) -> int | None:
+    async def _info(self, digest: str) -> pb.Info | None:
         request = pb.ContentRequest(digest=digest)
         response = await ignore_missing(self._containerd.call(CONTENT, "Info", request, pb.InfoResponse))
-        return response.info.size if response is not None else None
+        return response.info if response is not None else None
+
+    async def size(self, digest: str) -> int | None:
+        info = await self._info(digest)
+        return info.size if info is not None else None
+
+    async def is_verified(self, layer: Layer) -> bool:
+        """Returns whether a layer's blob is present, and known to have its diff ID."""
+        info = await self._info(layer.digest)
+        return info is not None and info.labels.get(f"{DIFF_ID_LABEL}.{layer.decoding}") == layer.diff_id
+
+    async def _record_verified(self, layer: Layer) -> None:
+        await self.label(layer.digest, {f"{DIFF_ID_LABEL}.{layer.decoding}": layer.diff_id})
+
+    async def verify(self, layer: Layer) -> bool:
+        """Returns whether a stored blob has its diff ID, and reads it unless that is known. Unpacks nothing.
+
+        Raises DamagedBlobError or OSError if that cannot be decided.
+        """
+        if await self.is_verified(layer):
+            return True
+        # If this is cancelled, the closed file ends the thread.
+        with await asyncio.to_thread((await self._directory() / blob_path(layer.digest)).open, "rb") as blob:
+            is_match = await asyncio.to_thread(matches_diff_id, layer, blob)
+        if is_match:
+            await self._record_verified(layer)
+        return is_match
 
     async def offset(self, ref: str) -> int:
         """Returns how many bytes containerd already has of the interrupted blob write named `ref`, or 0 if there is no
@@ -246,44 +278,40 @@ class ContentStore:
 
         Layers must be present, too, at the latest when `wait_for_layer` returns for their index.
         Returns the config's digest, which is the image ID; a label on the config protects all snapshots. Raises
-        ValueError for a malformed manifest or config; the content is then collected with the lease.
+        ValueError for a malformed manifest or config; the content is then collected with the lease. Raises RpcError
+        for a layer that does not match its diff ID.
         """
         await self.write_manifest(manifest, lease)
-        document = json.loads(manifest)
-        config_digest = str(document["config"]["digest"])
-        layers = document["layers"]
-        diff_ids = (
-            decode_untrusted_json(await self.read(config_digest), ImageConfig, "the image config").rootfs.diff_ids or []
-        )
-        if len(diff_ids) != len(layers):
-            raise RpcError(Code.INVALID_ARGUMENT, f"image has {len(layers)} layers but {len(diff_ids)} diff ids")
-        chain = chain_ids(diff_ids)
+        config_digest = decode_untrusted_json(manifest, ImageManifest, "the manifest").config.digest
+        layers = image_layers(manifest, await self.read(config_digest))
+        chain = chain_ids([layer.diff_id for layer in layers])
         for index, (name, layer) in enumerate(zip(chain, layers, strict=True)):
             if wait_for_layer is not None:
                 await wait_for_layer(index)
             await self._add_to_lease(f"snapshots/{self._containerd.snapshotter}", name, lease)
-            if self._repair or not await self._containerd.has_snapshot(name):
-                await self._apply_layer(name, chain[index - 1] if index else "", layer, diff_ids[index], lease)
+            if self._repair or not await self.is_verified(layer) or not await self._containerd.has_snapshot(name):
+                await self._apply_layer(name, chain[index - 1] if index else "", layer, lease)
         if chain:
             label = f"containerd.io/gc.ref.snapshot.{self._containerd.snapshotter}"
             await self.label(config_digest, {label: chain[-1]})
         return config_digest
 
-    async def _apply_layer(self, name: str, parent: str, layer: Mapping[str, Any], diff_id: str, lease: str) -> None:
+    async def _apply_layer(self, name: str, parent: str, layer: Layer, lease: str) -> None:
+        """Unpacks and verifies a layer. The result becomes the snapshot `name`, unless that exists."""
         key = f"extract-{self._rng.getrandbits(48):012x} {name}"
         try:
             mounts = await self._containerd.prepare_snapshot(key, parent, lease=lease)
-            descriptor = pb.Descriptor(
-                media_type=layer.get("mediaType", ""), digest=layer["digest"], size=layer["size"]
-            )
+            descriptor = pb.Descriptor(media_type=layer.media_type, digest=layer.digest, size=layer.size)
             request = pb.ApplyRequest(diff=descriptor, mounts=mounts)
             response = await self._containerd.call(
                 DIFF, "Apply", request, pb.ApplyResponse, timeout=1800.0, lease=lease
             )
-            if response.applied.digest != diff_id:
-                raise RpcError(Code.DATA_LOSS, f"layer {layer['digest']} does not match its diff ID {diff_id}")
-            if self._repair and await self._containerd.has_snapshot(name):
-                await self._repair_layer(name, snapshot_upper_directory(mounts), lease)
+            if response.applied.digest != layer.diff_id:
+                raise RpcError(Code.DATA_LOSS, layer.mismatch)
+            await self._record_verified(layer)
+            if await self._containerd.has_snapshot(name):
+                if self._repair:
+                    await self._repair_layer(name, snapshot_upper_directory(mounts), lease)
                 await self._containerd.remove_snapshot(key)
             else:
                 await _sync(snapshot_upper_directory(mounts))

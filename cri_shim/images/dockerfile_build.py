@@ -25,7 +25,7 @@ from component_base import mounting, subprocesses
 from component_base.durability import synced_cache, write_file, write_private
 from component_base.file_locks import file_lock
 from component_base.safe_paths import disk_usage, remove_tree
-from cri_shim.images.dockerfile.base_images import BaseImages, NodeImage
+from cri_shim.images.dockerfile.base_images import BaseImages, ForgedBaseError, NodeImage
 from cri_shim.images.dockerfile.inputs import BuildInputs
 from cri_shim.images.dockerfile.options import BuildOptions
 from cri_shim.images.dockerfile.rewrite import Rewriter
@@ -77,13 +77,28 @@ class BuildahImageBuilder:
         """
         names = list(dict.fromkeys(str(parse_reference(tag)) for tag in tags))
         options = BuildOptions.parse(flags)
+        try:
+            await self._build(images, names, dockerfile, context, options)
+        except ForgedBaseError as error:
+            # An earlier build may have left that image, and layers on top of it, in the cache.
+            print(f"warning: {error}; discarding the build cache", file=sys.stderr)
+            await asyncio.to_thread(self.prune)
+            try:
+                await self._build(images, names, dockerfile, context, options)
+            except ForgedBaseError:
+                raise ImageBuildError(f"{error}; get it again from a source that you trust") from None
+        return names
+
+    async def _build(
+        self, images: ImageStore, names: Sequence[str], dockerfile: Path, context: str, options: BuildOptions
+    ) -> None:
         loop = asyncio.get_running_loop()
-        # Not the layers of all images: one that a tenant has pulled may give a wrong blob for a diff ID.
-        known_layers = await images.layers(names[0])
+        known_layers = await images.verified_layers(names[0])
 
         async def find(name: str) -> NodeImage | None:
-            if (image := await images.find(name)) and (descriptor := await images.descriptor(image.id)):
-                known_layers.update(await images.layers(image.id))
+            if image := await images.find(name):
+                descriptor = await images.descriptor(image, name)
+                known_layers.update(await images.verified_layers(name))
                 return NodeImage(image.id, descriptor, dict(image.config), image.is_loaded_as(parse_reference(name)))
             return None
 
@@ -104,7 +119,6 @@ class BuildahImageBuilder:
                 await images.load_new_layers(names, config, known_layers, export)
         if options.id_file:
             await asyncio.to_thread(Path(options.id_file).write_text, sha256_digest(config))
-        return names
 
     @property
     def _cache_mounts_dir(self) -> Path:
@@ -170,7 +184,14 @@ class BuildahImageBuilder:
         registry_flags += options.registry_flags
         outdated = self.directory / "outdated-bases"
         bases = BaseImages(
-            self._buildah, find_on_node, self.containerd, work_dir, outdated, options.pull, registry_flags
+            self._buildah,
+            find_on_node,
+            self.directory,
+            self.containerd,
+            work_dir,
+            outdated,
+            options.pull,
+            registry_flags,
         )
         inputs = BuildInputs(dockerfile, context, options, bases, self.directory)
         version = parse_version(self._buildah("--version"))

@@ -2,9 +2,13 @@
 
 An image's id is the digest of its config. Three kinds of names point to its manifest, as containerd's own plugin keeps
 them: `repo:tag`, `repo@digest`, and the config digest itself.
+
+Several manifests can have the same config, and anyone who can pull can add one. So whatever needs a manifest or a
+repository digest takes that of a name, never just any of the image.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,6 +16,7 @@ from component_base.rpc import Code, RpcError
 from cri_shim.images.content_store import ContentStore, chain_ids
 from cri_shim.images.image_documents import ImageIndex, decode_untrusted_json
 from cri_shim.images.image_refs import ImageReference, parse_reference
+from cri_shim.images.layer_digests import Layer, image_layers
 from cri_shim.images.registry_types import INDEX_TYPES, MANIFEST_TYPES, Manifest
 
 MANAGED_LABELS = {"io.cri-containerd.image": "managed"}
@@ -37,8 +42,10 @@ class ImageInfo:
     digests: list[str] = field(default_factory=list)
     names: list[str] = field(default_factory=list)
     pinned: bool = False
-    #: When each tag or digest name was built or loaded on a node; 0 if unknown.
+    #: When each name was built or loaded on a node; 0 if unknown.
     loaded_at: dict[str, float] = field(default_factory=dict)
+    #: The digest of the manifest or index that each name points to. Docker does not tell.
+    targets: dict[str, str] = field(default_factory=dict)
 
     @property
     def user(self) -> str:
@@ -50,10 +57,32 @@ class ImageInfo:
         section = self.config.get("config")
         return section if isinstance(section, dict) else {}
 
-    @property
-    def reference(self) -> str:
-        """The image name in a container's status: with the digest if it is known."""
-        return self.digests[0] if self.digests else self.id
+    def stored_name(self, text: str) -> str | None:
+        """Returns the one of `names` that an image reference spells; None for an ID, or another image's name."""
+        with suppress(ValueError):
+            return _first_name(parse_reference(text), self.names)
+        return None
+
+    def reference(self, text: str) -> str:
+        """Returns the image's name in the status of a container that has requested it as `text`.
+
+        That is a digest of the same repository, or else the ID.
+        """
+        try:
+            requested = parse_reference(text)
+        except ValueError:
+            return self.id
+        candidates = [name for name in self.digests if name.startswith(f"{requested.name}@")]
+        target = requested.digest or self.targets.get(requested.tagged)
+        if target is not None:
+            candidates = [name for name in candidates if name.endswith(f"@{target}")]
+        return candidates[0] if candidates else self.id
+
+    def is_pulled(self, name: str) -> bool:
+        """Returns whether one of `names` came from a registry, and not from a build, an archive or another node."""
+        if self.loaded_at.get(name):
+            return False
+        return name not in self.tags or not self.is_loaded_as(parse_reference(name))
 
     def is_loaded_as(self, name: ImageReference) -> bool:
         """Returns whether this image was built or loaded locally under the tag `name`, rather than pulled from a
@@ -104,18 +133,27 @@ async def manifest_chain(digest: str, read: Callable[[str], Awaitable[Manifest]]
     raise ValueError("the image's indexes are nested too deeply")
 
 
+def _first_name(reference: ImageReference, names: Collection[str]) -> str | None:
+    spellings = str(reference), f"{reference.name}@{reference.digest}"
+    return next((name for name in spellings if name in names), None)
+
+
 def find_image(images: Sequence[ImageInfo], text: str) -> ImageInfo | None:
-    """Finds an image by ID, ID prefix, or any form of its name. Raises ValueError for an invalid name."""
+    """Finds an image by any form of its name, or else by ID or ID prefix. Raises ValueError for an invalid name."""
+    # Names come first, since an image's author can choose how its ID begins.
+    if not text.startswith("sha256:"):
+        reference = parse_reference(text)
+        for image in images:
+            if _first_name(reference, image.names):
+                return image
     hex_id = text.removeprefix("sha256:")
-    if len(hex_id) >= 7 and all(character in "0123456789abcdef" for character in hex_id):
-        matches = [image for image in images if image.id.removeprefix("sha256:").startswith(hex_id)]
-        if len(matches) == 1:
-            return matches[0]
-    if text.startswith("sha256:"):
-        return None
-    reference = parse_reference(text)
-    names = {str(reference), f"{reference.name}@{reference.digest}" if reference.digest else reference.tagged}
-    return next((image for image in images if names & set(image.names)), None)
+    matches = [image for image in images if image.id.removeprefix("sha256:").startswith(hex_id)]
+    return matches[0] if len(hex_id) >= 7 and len(matches) == 1 else None
+
+
+def is_outage(error: Exception) -> bool:
+    """Returns whether containerd has not responded, which says nothing about an image."""
+    return isinstance(error, RpcError) and error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
 
 
 class ImageCatalog:
@@ -133,28 +171,31 @@ class ImageCatalog:
         for record in await self._content.names():
             live.add(record.target.digest)
             try:
-                resolved = await self._resolve(record.target.media_type, record.target.digest)
+                resolved = await self._resolve(record.target.digest)
             except (RpcError, ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-                if isinstance(error, RpcError) and error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
-                    raise  # that says nothing about the image
+                if is_outage(error):
+                    raise
                 # Skip names without local content, for another architecture, or in an unknown format.
                 continue
             info = images.setdefault(resolved[0], ImageInfo(*resolved))
             info.names.append(record.name)
+            info.targets[record.name] = record.target.digest
             info.pinned = info.pinned or record.labels.get(PINNED_LABEL) == "pinned"
-            if "@" in record.name and LOADED_LABEL in record.labels and PINNED_LABEL not in record.labels:
-                # The digest from an archive is only an alias: a repo digest would mark the image as pulled.
+            is_loaded = LOADED_LABEL in record.labels
+            if is_loaded:
                 info.loaded_at[record.name] = float(record.labels[LOADED_LABEL])
-            elif "@" in record.name:
-                info.digests.append(record.name)
+            if "@" in record.name:
+                # The digest from an archive is only an alias: a repo digest would mark the image as pulled.
+                if not is_loaded or PINNED_LABEL in record.labels:
+                    info.digests.append(record.name)
             elif not record.name.startswith("sha256:"):
                 info.tags.append(record.name)
-                info.loaded_at[record.name] = float(record.labels.get(LOADED_LABEL, 0))
+                info.loaded_at.setdefault(record.name, 0.0)
         self._resolved = {digest: cached for digest, cached in self._resolved.items() if digest in live}
         return list(images.values())
 
     async def find(self, text: str) -> ImageInfo | None:
-        """Finds an image by ID, ID prefix, or any form of its name."""
+        """Finds an image by any form of its name, or else by ID or ID prefix."""
         return find_image(await self.list(), text)
 
     async def remove(self, info: ImageInfo) -> None:
@@ -163,29 +204,52 @@ class ImageCatalog:
             # The last removal waits for the garbage collector, so that the space is free when we respond.
             await self._content.remove_name(name, sync=index == len(info.names) - 1)
 
-    async def descriptor(self, info: ImageInfo) -> dict[str, Any]:
-        """Returns the OCI descriptor of an image's manifest, as listed in the index of an OCI layout."""
-        for record in await self._content.names():
-            if record.name in info.names:
-                digest, manifest = await self._manifest(record.target.media_type, record.target.digest)
-                size = await self._content.size(digest)
-                return {"mediaType": manifest.get("mediaType") or MANIFEST_TYPES[1], "digest": digest, "size": size}
-        raise ValueError(f"the image {info.id} is gone")
+    async def remove_names(self, info: ImageInfo, names: Collection[str]) -> None:
+        """Removes some names of an image, unless they have moved since it was listed.
 
-    async def _manifest(self, media_type: str, digest: str) -> tuple[str, dict[str, Any]]:
+        The ID stays. If it is among `names`, or points to the same manifest, it gets that of a remaining name.
+        """
+        current = await self._content.names()
+        records = [record for record in current if record.target.digest == info.targets.get(record.name)]
+        removed = [record for record in records if record.name in names]
+        kept = [record.target for record in records if record.name != info.id and record.name not in names]
+        obsolete = {record.target.digest for record in removed} - {target.digest for target in kept}
+        if kept and info.targets.get(info.id) in obsolete:
+            await self._content.set_name(info.id, kept[0].media_type, kept[0].digest, kept[0].size, MANAGED_LABELS, "")
+        for record in removed:
+            if record.name != info.id:
+                await self._content.remove_name(record.name, sync=True)
+
+    async def descriptor(self, info: ImageInfo, text: str) -> dict[str, Any]:
+        """Returns the OCI descriptor of the manifest that is stored under a name, as in the index of an OCI layout.
+
+        `text` is the name or ID by which the image was found. Raises ValueError.
+        """
+        name = text if text in info.targets else info.stored_name(text) or info.id
+        if name not in info.targets:
+            raise ValueError(f"no manifest is stored under {text}; use one of the image's names")
+        digest, manifest = await self._manifest(info.targets[name])
+        size = await self._content.size(digest)
+        return {"mediaType": manifest.get("mediaType") or MANIFEST_TYPES[1], "digest": digest, "size": size}
+
+    async def layers(self, info: ImageInfo, text: str) -> Sequence[Layer]:
+        """Returns the layers of the manifest that `descriptor` finds. Raises ValueError."""
+        manifest = await self._content.read((await self.descriptor(info, text))["digest"])
+        return image_layers(manifest, await self._content.read(info.id))
+
+    async def _manifest(self, digest: str) -> tuple[str, dict[str, Any]]:
         """Returns (digest, manifest) for this machine's architecture, resolving an index if needed."""
         for _ in range(MAX_INDEX_DEPTH):
             document = await self._content.read_json(digest)
-            if media_type not in INDEX_TYPES and "manifests" not in document:
+            if "manifests" not in document:  # as in `manifest_chain`, the media type in an index does not count
                 return digest, document
-            entry = choose_platform(document, self._architecture)
-            media_type, digest = entry.get("mediaType", ""), entry["digest"]
+            digest = choose_platform(document, self._architecture)["digest"]
         raise ValueError("the image's indexes are nested too deeply")
 
-    async def _resolve(self, media_type: str, digest: str) -> tuple[str, Mapping[str, Any], str, int]:
+    async def _resolve(self, digest: str) -> tuple[str, Mapping[str, Any], str, int]:
         if digest in self._resolved:
             return self._resolved[digest]
-        manifest_digest, manifest = await self._manifest(media_type, digest)
+        manifest_digest, manifest = await self._manifest(digest)
         config_digest = manifest["config"]["digest"]
         try:
             config = await self._content.read_json(config_digest)

@@ -31,6 +31,7 @@ from cri_shim.images.image_build import (
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, PINNED_LABEL, choose_platform, manifest_chain
 from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, ImageManifest, decode_untrusted_json
 from cri_shim.images.image_refs import parse_reference, resolve_archive_name
+from cri_shim.images.layer_digests import ZSTD_MAGICS
 from cri_shim.images.registry_types import Manifest
 
 #: Returns the latest load time that other nodes have for any of these image names.
@@ -48,9 +49,6 @@ CORRUPT_ARCHIVE_ERRORS = (
 )
 
 CHUNK = 1 << 20
-ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
-#: pzstd begins its files with a skippable frame.
-ZSTD_SKIPPABLE_MAGIC = b"\x50\x2a\x4d\x18"
 CONFIG_TYPES = (CONFIG_TYPE, "application/vnd.docker.container.image.v1+json")
 
 
@@ -106,7 +104,7 @@ def open_archive(path: str) -> Iterator[ImageFiles]:
     with ExitStack() as stack:
         try:
             file: IO[bytes] = stack.enter_context(open(path, "rb"))
-            if file.read(4) in (ZSTD_MAGIC, ZSTD_SKIPPABLE_MAGIC):
+            if file.read(4) in ZSTD_MAGICS:
                 # Members are not read in order. /tmp is often in memory.
                 file = stack.enter_context(tempfile.TemporaryFile(dir=os.environ.get("TMPDIR") or "/var/tmp"))
                 _decompress_zstd(path, file)
@@ -215,6 +213,19 @@ class ImageLoader:
                 except CORRUPT_ARCHIVE_ERRORS as error:
                     raise ArchiveError(f"{path} is corrupt or not an image archive ({error})") from error
 
+    async def load_layout_entry(self, directory: Path, entry: Mapping[str, Any], name: str) -> None:
+        """Imports one entry of the index of an OCI layout directory, whatever the state of the others.
+
+        Raises ArchiveError.
+        """
+        files = DirectoryFiles(directory)
+        async with self._content.lease() as lease:
+            try:
+                image = ArchiveImage((str(parse_reference(name)),), entry)
+                await self._import(files, [image], [await self._store_layout(files, entry, lease)], lease)
+            except (OSError, *CORRUPT_ARCHIVE_ERRORS) as error:
+                raise ArchiveError(str(error)) from error
+
     async def _load(self, files: ImageFiles, path: str, name: str, lease: str) -> list[str]:
         if files.has("manifest.json"):
             entries = json.loads(read_document(files, "manifest.json"))
@@ -236,6 +247,12 @@ class ImageLoader:
         if duplicate := next((name for name in names if names.count(name) > 1), None):
             raise ArchiveError(f"{path} contains several images that would all be named {duplicate}; omit the tag")
         manifests = [await store(files, image.entry, lease) for image in images]
+        return await self._import(files, images, manifests, lease)
+
+    async def _import(
+        self, files: ImageFiles, images: Sequence[ArchiveImage], manifests: Sequence[bytes], lease: str
+    ) -> list[str]:
+        """Unpacks and names images whose blobs are stored, and returns their names."""
         digests = [await self._content.unpack(manifest, lease) for manifest in manifests]
         # Create names last: until then the images are invisible, and after a failure they are collected with the lease.
         for image, manifest, digest in zip(images, manifests, digests, strict=True):
@@ -326,7 +343,7 @@ class ImageLoader:
 
         if not await self._content.lease_if_present(digest, lease):
             await self._content.write(f"load-{digest}", content(), digest=digest, size=size, lease=lease)
-        suffix = "+gzip" if head[:2] == b"\x1f\x8b" else "+zstd" if head == ZSTD_MAGIC else ""
+        suffix = "+gzip" if head[:2] == b"\x1f\x8b" else "+zstd" if head in ZSTD_MAGICS else ""
         return {"mediaType": LAYER_TYPE + suffix, "digest": digest, "size": size}
 
 

@@ -10,11 +10,12 @@ from typing import Protocol, TypeVar
 
 from component_base.locks import KeyedLocks
 from component_base.rpc import Code, RpcError
+from component_base.size_limits import SizeLimitExceededError, read_limited
 from component_base.task_groups import background_tasks
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import sha256_digest
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, manifest_chain
-from cri_shim.images.image_documents import BlobDescriptor, ImageManifest, decode_untrusted_json
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, BlobDescriptor, ImageManifest, decode_untrusted_json
 from cri_shim.images.image_refs import ImageReference, parse_reference
 from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.registry_types import Manifest, RegistryCredentials, RegistryError
@@ -58,12 +59,22 @@ class PullProgress:
         return f"{megabytes} downloaded, {self.unpacked} of {self.layers} layers unpacked"
 
 
+async def _require_config(source: ImageSource, config: BlobDescriptor) -> None:
+    """Raises RegistryError unless the source has an image's config, and does not just know its digest."""
+    with suppress(SizeLimitExceededError):
+        async with source.blob(config, 0) as chunks:
+            body = await read_limited(chunks, MAX_DOCUMENT_BYTES)
+        if (sha256_digest(body), len(body)) == (config.digest, config.size):
+            return
+    raise RegistryError(f"blob {config.digest} does not match its digest or size")
+
+
 class ImagePuller:
     def __init__(self, content: ContentStore, architecture: str, hosts: RegistryHosts) -> None:
         self._content = content
         self.architecture = architecture
         self._hosts = hosts
-        #: One lock for each image, and for each blob.
+        #: One lock for each image, and for each download.
         self._locks = KeyedLocks()
         self._progress: dict[ImageReference, PullProgress] = {}
 
@@ -93,17 +104,24 @@ class ImagePuller:
             return ""
 
     async def _pull(self, source: ImageSource, reference: ImageReference, load_labels: Mapping[str, str]) -> str:
-        progress = self._progress[reference] = PullProgress()
+        self._progress[reference] = PullProgress()
         try:
             async with self._content.lease() as lease:
-                chain = await self._fetch_manifests(source, reference, lease)
-                config_digest = await self._fetch_and_unpack(source, chain[-1], lease, progress)
+                top_digest = await self._retry(source.resolve)
+                # A stored manifest or config is reused only within its repository. Digests appear in Node and pod
+                # status, and any registry could otherwise claim a private image of this node by returning them.
+                repo_digest = f"{reference.name}@{top_digest}"
+                is_known = await self._has_name(repo_digest)
+                chain = await self._fetch_manifests(source, top_digest, is_known, lease)
+                config_digest = await self._fetch_and_unpack(source, reference, chain[-1], is_known, lease)
                 await self._content.write_indexes(chain, lease)
                 top = chain[0]
-                # Only images from a registry get a repo digest.
-                names = [config_digest] if load_labels else [f"{reference.name}@{top.digest}", config_digest]
+                # Only images from a registry get a repo digest. It comes first: a tag without one counts as loaded.
+                names = [] if load_labels else [repo_digest]
+                if not await self._has_name(config_digest):  # the ID may be all that holds a built image's blobs
+                    names.append(config_digest)
                 if reference.tag and not reference.digest:
-                    names.insert(0, reference.tagged)
+                    names.append(reference.tagged)
                 labels = {**MANAGED_LABELS, **load_labels}
                 for name in names:
                     await self._content.set_name(name, top.media_type, top.digest, len(top.body), labels, lease)
@@ -112,12 +130,12 @@ class ImagePuller:
         logger.info("pulled %s as %s", reference, config_digest)
         return config_digest
 
-    async def _fetch_manifests(self, source: ImageSource, reference: ImageReference, lease: str) -> list[Manifest]:
-        top_digest = await self._retry(source.resolve)
-        # Stored manifests are reused only within their repository. Digests appear in Node and pod status, and any
-        # registry could otherwise claim a private image of this node by returning its digest.
-        is_known = any(image.name == f"{reference.name}@{top_digest}" for image in await self._content.names())
+    async def _has_name(self, name: str) -> bool:
+        return any(image.name == name for image in await self._content.names())
 
+    async def _fetch_manifests(
+        self, source: ImageSource, top_digest: str, is_known: bool, lease: str
+    ) -> list[Manifest]:
         async def read(digest: str) -> Manifest:
             if is_known and await self._content.lease_if_present(digest, lease):
                 with suppress(RpcError):
@@ -138,8 +156,9 @@ class ImagePuller:
         return await request()
 
     async def _fetch_and_unpack(
-        self, source: ImageSource, manifest: Manifest, lease: str, progress: PullProgress
+        self, source: ImageSource, reference: ImageReference, manifest: Manifest, is_known: bool, lease: str
     ) -> str:
+        progress = self._progress[reference]
         if not manifest.document().keys() >= {"config", "layers"}:
             raise RegistryError("the manifest is neither an OCI image nor a Docker image of schema 2")
         parsed = decode_untrusted_json(manifest.body, ImageManifest, "the manifest")
@@ -150,10 +169,17 @@ class ImagePuller:
         stored = {digest: asyncio.Event() for digest in blobs}
 
         async def fetch(blob: BlobDescriptor) -> None:
-            # containerd allows only one writer per blob, and images often share their largest layers.
-            async with limit, self._locks.for_key(blob.digest):
+            # containerd allows only one writer per download, and images often share their largest layers. Only those
+            # from the same source share a download, or any registry could stall or spoil the pulls from all others.
+            origin = sha256_digest(f"{reference.domain} {blob.size} {blob.urls}".encode())
+            ref = f"layer-{blob.digest}-from-{origin}"
+            async with limit, self._locks.for_key(ref):
                 if not await self._content.lease_if_present(blob.digest, lease):
-                    await self._download(source, blob, lease, progress)
+                    await self._download(source, blob, ref, lease, progress)
+                elif blob.digest == parsed.config.digest and not is_known:
+                    await self._retry(lambda: _require_config(source, blob))
+                elif await self._content.size(blob.digest) != blob.size:
+                    raise RegistryError(f"blob {blob.digest} does not match its size")
             progress.received[blob.digest] = blob.size
             stored[blob.digest].set()
 
@@ -167,9 +193,10 @@ class ImagePuller:
             await stored[parsed.config.digest].wait()
             return await self._content.unpack(manifest.body, lease, wait_for_layer)
 
-    async def _download(self, source: ImageSource, blob: BlobDescriptor, lease: str, progress: PullProgress) -> None:
+    async def _download(
+        self, source: ImageSource, blob: BlobDescriptor, ref: str, lease: str, progress: PullProgress
+    ) -> None:
         digest = blob.digest
-        ref = f"layer-{digest}"
 
         async def counted(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             async for chunk in chunks:

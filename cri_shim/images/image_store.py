@@ -3,7 +3,7 @@
 import asyncio
 import platform
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 from component_base.clock import SystemClock
@@ -14,9 +14,11 @@ from cri_shim.containerd_client import ContainerdClient
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, pause_image, toolbox_image
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import LAYER_TYPE
-from cri_shim.images.image_catalog import ImageCatalog
+from cri_shim.images.image_catalog import ImageCatalog, ImageInfo
+from cri_shim.images.image_check import find_wrong_layer
 from cri_shim.images.image_load import ImageLoader, PeerTime
 from cri_shim.images.image_pull import ImagePuller
+from cri_shim.images.layer_digests import DamagedBlobError, Layer
 from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.settings import NAMESPACE
 
@@ -35,6 +37,8 @@ class ImageStore:
         loader = ImageLoader(content, self.architecture, peer_time)
         self.load, self.load_built, self.all = loader.load_archive, loader.load_built, self._catalog.list
         self.find = self._catalog.find
+        self.descriptor = self._catalog.descriptor
+        self.load_entry = loader.load_layout_entry
         self.load_and_repair = loader.load_incrementally
         self._content = ContentStore(containerd, SystemClock(), system_rng())
         self.load_new_layers = ImageLoader(self._content, self.architecture, peer_time).load_incrementally
@@ -42,22 +46,23 @@ class ImageStore:
         self.pull = puller.pull
         self.pull_progress = puller.progress
 
-    async def descriptor(self, name: str) -> dict[str, Any] | None:
-        """Returns the OCI descriptor of an image's manifest; None if the image is not on this node."""
-        image = await self._catalog.find(name)
-        return await self._catalog.descriptor(image) if image is not None else None
+    async def find_wrong_layer(self, image: ImageInfo, name: str) -> Layer | None:
+        """Returns the first layer under a name that does not match its diff ID."""
+        return await find_wrong_layer(self._catalog, self._content, image, name)
 
-    async def layers(self, name: str) -> dict[str, dict[str, Any]]:
-        """Returns OCI descriptors of an image's layers by diff ID; empty if the image is not on this node."""
+    async def verified_layers(self, name: str) -> dict[str, dict[str, Any]]:
+        """Returns OCI descriptors of those layers under a name that match their diff ID, by that ID."""
         image = await self._catalog.find(name)
         if image is None or not image.chain_id:
             return {}
-        manifest = await self._content.read_json((await self._catalog.descriptor(image))["digest"])
         layers = {}
-        for diff_id, layer in zip(image.config["rootfs"]["diff_ids"], manifest["layers"], strict=False):
+        for layer in await self._catalog.layers(image, name):
             # Docker's media types are not valid in an OCI manifest.
-            suffix = "" if layer["digest"] == diff_id else "+zstd" if "zstd" in layer.get("mediaType", "") else "+gzip"
-            layers[diff_id] = {"mediaType": LAYER_TYPE + suffix, "digest": layer["digest"], "size": layer["size"]}
+            suffix = "" if layer.digest == layer.diff_id else "+zstd" if "zstd" in layer.media_type else "+gzip"
+            descriptor = {"mediaType": LAYER_TYPE + suffix, "digest": layer.digest, "size": layer.size}
+            with suppress(DamagedBlobError, OSError):
+                if await self._content.verify(layer) and await self._content.size(layer.digest) == layer.size:
+                    layers[layer.diff_id] = descriptor
         return layers
 
     async def container_images(self) -> set[str]:
@@ -72,11 +77,19 @@ class ImageStore:
         return await self.load_built(pause_image(self.machine))
 
     async def remove(self, name: str) -> bool:
-        """Removes the image and all its names. False if there is none."""
+        """Removes the image and all its names. False if there is none.
+
+        A pulled name takes only the other pulled ones with it: its registry can claim any image's ID.
+        """
         image = await self._catalog.find(name)
-        if image is not None:
+        if image is None:
+            return False
+        pulled = {each for each in image.names if image.is_pulled(each)}
+        if image.stored_name(name) in pulled and pulled != set(image.names):
+            await self._catalog.remove_names(image, pulled)
+        else:
             await self._catalog.remove(image)
-        return image is not None
+        return True
 
 
 @asynccontextmanager

@@ -71,7 +71,8 @@ class RegistryClient:
         async with AsyncExitStack() as stack:
 
             async def open_at(session: RegistrySession, url: str = "") -> tuple[RegistrySession, httpx.Response]:
-                request = session.request("GET", url or session.url(f"blobs/{blob.digest}"), headers, streamed=True)
+                location = url or session.url(f"blobs/{blob.digest}")
+                request = session.request("GET", location, headers, streamed=True, is_foreign=bool(url))
                 return session, await stack.enter_async_context(request)
 
             async def open_anywhere() -> tuple[RegistrySession, httpx.Response]:

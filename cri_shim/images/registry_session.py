@@ -2,6 +2,7 @@
 
 Credentials go only to the endpoint and to the token service that it names, and are never logged. Any other host, such
 as the target of a redirect, gets at most an anonymous token that was issued for its own challenge.
+`registry_transport` restricts the addresses that a server can name.
 """
 
 import asyncio
@@ -11,11 +12,12 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
+from dataclasses import replace
 from typing import Any
+from urllib.parse import urlsplit
 
 import httpx
 
-from component_base.proxied_http import EnvironmentProxyTransport
 from component_base.size_limits import STREAMED, SizeLimitExceededError, limited_client, read_response
 from component_base.suggested_commands import shell_command
 from component_base.tls_contexts import insecure_context, system_context
@@ -23,6 +25,7 @@ from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, decode_untrusted
 from cri_shim.images.image_refs import ImageReference
 from cri_shim.images.registry_hosts import HOSTS_DIRECTORY, RegistryEndpoint, api_host, is_loopback
 from cri_shim.images.registry_responses import error_reason, parse_challenges
+from cri_shim.images.registry_transport import REFERRER, Referrer, RegistryTransport, Scope
 from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 
 #: The limit for redirects and authentication challenges of one request, together.
@@ -79,15 +82,16 @@ class RegistrySession:
 
     @asynccontextmanager
     async def request(
-        self, method: str, url: str, headers: Mapping[str, str], streamed: bool = False
+        self, method: str, url: str, headers: Mapping[str, str], streamed: bool = False, is_foreign: bool = False
     ) -> AsyncIterator[httpx.Response]:
         """Sends an authenticated HTTP request to an image registry, follows redirects, and yields the final response.
 
         Only a HEAD response may have an error status. Raises RegistryError, also if reading a `streamed` body fails
-        inside the block.
+        inside the block. `is_foreign` marks a URL from a manifest.
         """
+        referrer = Referrer(self._manifest_scope() if is_foreign else None)
         try:
-            async with aclosing(await self._follow(method, httpx.URL(url), headers, streamed)) as response:
+            async with aclosing(await self._follow(method, httpx.URL(url), headers, streamed, referrer)) as response:
                 if method != "HEAD" and response.status_code not in (200, 206):
                     body = b""
                     with suppress(httpx.HTTPError, SizeLimitExceededError):
@@ -99,11 +103,20 @@ class RegistrySession:
             message = f"registry {self.endpoint.host} cannot be read: {self._describe_error(error)}"
             raise RegistryError(message, retry_after=0 if interrupted else None) from error
 
-    async def _follow(self, method: str, url: httpx.URL, headers: Mapping[str, str], streamed: bool) -> httpx.Response:
+    def _manifest_scope(self) -> Scope:
+        """Returns the scope of the image's own registry, since a mirror on loopback passes on anyone's manifests."""
+        host = urlsplit(f"//{self._reference.domain}").hostname or ""
+        return Scope.LOOPBACK if is_loopback(host) else Scope.REMOTE
+
+    async def _follow(
+        self, method: str, url: httpx.URL, headers: Mapping[str, str], streamed: bool, referrer: Referrer
+    ) -> httpx.Response:
         challenged: set[Origin] = set()
         for _ in range(MAX_HOPS):
             client = await self._client(url)
-            request = client.build_request(method, url, headers=headers, extensions={STREAMED: streamed})
+            server = replace(referrer)  # from the response on, it describes this server
+            extensions = {STREAMED: streamed, REFERRER: server}
+            request = client.build_request(method, url, headers=headers, extensions=extensions)
             request.headers.update(self._private_headers(url))
             try:
                 response = await client.send(request, stream=True)
@@ -119,10 +132,11 @@ class RegistrySession:
             if response.next_request is not None:
                 await response.aclose()
                 url = response.next_request.url
+                referrer = server
             elif response.status_code == 401 and can_log_in and _origin(url) not in challenged:
                 await response.aclose()
                 challenged.add(_origin(url))
-                self._authorizations[_origin(url)] = await self._authorize(challenges, credentials)
+                self._authorizations[_origin(url)] = await self._authorize(challenges, credentials, server)
             else:
                 return response
         raise httpx.TooManyRedirects("too many redirects")
@@ -143,7 +157,7 @@ class RegistrySession:
     async def _client(self, url: httpx.URL) -> httpx.AsyncClient:
         verify = not (self.endpoint.skip_verify or (self.endpoint.is_local and is_loopback(url.host)))
         if verify not in self._clients:
-            transport = EnvironmentProxyTransport(await asyncio.to_thread(self._tls_context, verify))
+            transport = RegistryTransport(await asyncio.to_thread(self._tls_context, verify))
             timeout = httpx.Timeout(READ_TIMEOUT_SECONDS, connect=self.endpoint.dial_timeout)
             self._clients.setdefault(verify, limited_client(MAX_DOCUMENT_BYTES, timeout=timeout, transport=transport))
         return self._clients[verify]
@@ -161,11 +175,13 @@ class RegistrySession:
             raise RegistryError(f"cannot load {file} for registry {self.endpoint.host}: {error}") from error
         return context
 
-    async def _authorize(self, challenges: Mapping[str, Mapping[str, str]], credentials: RegistryCredentials) -> str:
+    async def _authorize(
+        self, challenges: Mapping[str, Mapping[str, str]], credentials: RegistryCredentials, referrer: Referrer
+    ) -> str:
         """Returns the Authorization header for a Bearer challenge, or else for a Basic one."""
         if "bearer" not in challenges:
             return f"Basic {base64.b64encode(f'{credentials.username}:{credentials.password}'.encode()).decode()}"
-        response = await self._request_token(challenges["bearer"], credentials)
+        response = await self._request_token(challenges["bearer"], credentials, referrer)
         service = f"the token service {response.url.host}"
         if (code := response.status_code) != 200:
             reason = error_reason(response.content, allow_text=False)
@@ -181,7 +197,9 @@ class RegistrySession:
             raise RegistryError(f"{service} returned no valid token", denied=True)
         return f"Bearer {token.strip()}"
 
-    async def _request_token(self, challenge: Mapping[str, str], credentials: RegistryCredentials) -> httpx.Response:
+    async def _request_token(
+        self, challenge: Mapping[str, str], credentials: RegistryCredentials, referrer: Referrer
+    ) -> httpx.Response:
         realm = httpx.URL(challenge.get("realm", ""))
         if realm.scheme not in ("http", "https"):
             raise RegistryError(f"registry {self.endpoint.host} names no valid token service", denied=True)
@@ -193,13 +211,15 @@ class RegistrySession:
         if credentials.identity_token:
             # Redirects are not followed: they would take the form to another host.
             form = {"grant_type": "refresh_token", "refresh_token": credentials.identity_token, "client_id": "skiff"}
-            return await client.post(realm, data={**form, **service, "scope": scope})
+            return await client.post(realm, data={**form, **service, "scope": scope}, extensions={REFERRER: referrer})
         url = realm.copy_merge_params({**service, "scope": scope.split()})
         login = (credentials.username, credentials.password) if credentials.username else None
         # A mirror's own password is configured as a header. httpx drops this one on redirects to other hosts.
         configured = httpx.Headers(self.endpoint.headers).get("authorization")
         headers = {"Authorization": configured} if configured and credentials is self._credentials else {}
-        return await client.get(url, auth=login, headers=headers, follow_redirects=True)
+        return await client.get(
+            url, auth=login, headers=headers, follow_redirects=True, extensions={REFERRER: referrer}
+        )
 
     def _status_error(self, response: httpx.Response, body: bytes) -> RegistryError:
         code = response.status_code

@@ -40,7 +40,7 @@ class SharedImages:
         image = await self._images.find(request.image)
         if image is None or not image.is_loaded_as(name := parse_reference(request.image)):
             raise RpcError(Code.NOT_FOUND, f"{request.image} was not loaded on this node")
-        manifest = await self._images.descriptor(image)
+        manifest = await self._images.descriptor(image, request.image)
         if not request.digest:
             metadata = {"architecture": image.config.get("architecture"), "loaded": image.loaded_at[str(name)]}
             yield shared.ReadResponse(data=json.dumps(manifest | metadata).encode())

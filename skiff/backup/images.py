@@ -1,42 +1,80 @@
-"""Exports and imports the images that were built or loaded on this node, which no registry may have."""
+"""Exports, verifies and imports the images that were built or loaded on this node, which no registry may have."""
 
 import json
 import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
+from functools import partial
 from pathlib import Path
+from typing import IO
+
+import msgspec
 
 from apimachinery import Obj
 from component_base.durability import write_private
+from component_base.logs import escape_control_chars
+from component_base.rpc import RpcError
 from cri_shim.entry import DEFAULT_PAUSE_IMAGE
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
+from cri_shim.images.image_build import blob_path, sha256_digest
+from cri_shim.images.image_catalog import is_outage
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, Digest, ImageManifest, decode_untrusted_json
 from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
-from skiff.backup import file_move_journal
+from cri_shim.images.layer_digests import DamagedBlobError, Layer, image_layers, matches_diff_id
+from skiff.backup import file_move_journal, pipes
 from skiff.backup.catalog import IMAGES
 from skiff.backup.restic import Restic
-from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
+from skiff.node.sandbox import volume_access
 
 _NAME = "io.containerd.image.name"
+#: A worker's layers can be forged to waste time. gzip cannot exceed this ratio, and zstd does so only with zeros.
+MAX_COMPRESSION_RATIO = 1100
+
+#: Opens a file of an OCI layout by its relative path.
+Opener = Callable[[str], AbstractContextManager[IO[bytes]]]
 
 
-async def local_images(layout: Layout) -> list[Obj]:
+class _IndexEntry(msgspec.Struct):
+    digest: Digest
+    annotations: dict[str, str] = {}
+
+
+class _Index(msgspec.Struct):
+    manifests: list[_IndexEntry]
+
+
+async def local_images(layout: Layout) -> tuple[list[Obj], list[str]]:
     """Returns an OCI index entry for each tag of the images that were built or loaded on this node, except skiff's own
-    images.
+    images, and a message for each tag that could not be restored, and is left out.
 
     Raises RpcError or ValueError.
     """
     entries = []
+    failures = []
     async with open_images(f"unix://{layout.containerd_socket}") as images:
         for image in await images.all():
             for tag in set(image.tags) - {TOOLBOX_IMAGE, DEFAULT_PAUSE_IMAGE}:
-                if image.is_loaded_as(parse_reference(tag)) and (descriptor := await images.descriptor(tag)):
-                    entries.append({**descriptor, "annotations": {_NAME: tag}})
-    return entries
+                if not image.is_loaded_as(parse_reference(tag)):
+                    continue
+                try:
+                    if layer := await images.find_wrong_layer(image, tag):
+                        failures.append(_describe_damage(tag, layer.mismatch))
+                    else:
+                        entries.append({**await images.descriptor(image, tag), "annotations": {_NAME: tag}})
+                except (RpcError, ValueError) as error:
+                    if is_outage(error):
+                        raise
+                    failures.append(_describe_damage(tag, error))
+    return entries, failures
+
+
+def _describe_damage(name: str, reason: object) -> str:
+    return f"image {name} is damaged ({reason}); build or load it again"
 
 
 def export(entries: list[Obj], layout: Layout, target: Path) -> list[str]:
@@ -63,7 +101,7 @@ def export(entries: list[Obj], layout: Layout, target: Path) -> list[str]:
                 add_blob(descriptor)
             exported.append(entry)
         except (FileNotFoundError, ValueError) as error:
-            failures.append(f"image {entry['annotations'][_NAME]} is damaged ({error}); build or load it again")
+            failures.append(_describe_damage(entry["annotations"][_NAME], error))
     _write_index(target, exported)
     return failures
 
@@ -87,27 +125,92 @@ def saved_ids(restic: Restic, snapshot: str, tags: Iterable[str]) -> set[tuple[s
     return found
 
 
-async def import_restored(layout: Layout, report: Callable[[str], None]) -> None:
+def open_saved(restic: Restic, snapshot: str, name: str) -> AbstractContextManager[IO[bytes]]:
+    """Streams a file of the OCI layout in a node's part. Raises CommandError, OSError."""
+    dump = partial(restic.write_output, ["dump", snapshot, f"/{IMAGES}/{name}"])
+    return pipes.output_of(dump)
+
+
+def verify(open_file: Opener) -> list[str]:
+    """Compares the images of a saved OCI layout with their digests and diff IDs. Returns a message for each bad one.
+
+    Nothing is unpacked, since a worker may have written them. Raises the errors of `open_file`, except for a blob.
+    """
+    start = partial(volume_access.start, confinement=volume_access.Confinement())
+    matches: dict[Layer, bool] = {}
+
+    def read(name: str) -> bytes:
+        with open_file(name) as file:
+            return file.read(MAX_DOCUMENT_BYTES + 1)
+
+    def read_blob(digest: str) -> bytes:
+        data = read(blob_path(digest))
+        if sha256_digest(data) != digest:
+            raise ValueError(f"{digest} does not match its digest")
+        return data
+
+    def check(entry: _IndexEntry) -> None:
+        manifest = read_blob(entry.digest)
+        config = decode_untrusted_json(manifest, ImageManifest, "the manifest").config
+        for layer in image_layers(manifest, read_blob(config.digest)):
+            if layer not in matches:
+                with open_file(blob_path(layer.digest)) as blob:
+                    matches[layer] = matches_diff_id(layer, blob, start, MAX_COMPRESSION_RATIO)
+            if not matches[layer]:
+                raise ValueError(layer.mismatch)
+
+    try:
+        index = decode_untrusted_json(read("index.json"), _Index, "the list of images")
+    except (ArchiveError, ValueError) as error:
+        return [escape_control_chars(str(error))]
+    problems = []
+    for entry in index.manifests:
+        name = entry.annotations.get(_NAME, entry.digest)
+        try:
+            check(entry)
+        except (ArchiveError, DamagedBlobError, ValueError) as error:
+            problems.append(f"image {name} cannot be restored: {error}")
+        except OSError as error:
+            problems.append(f"image {name} cannot be verified: {error}")
+    return [escape_control_chars(problem) for problem in problems]
+
+
+async def import_restored(layout: Layout, report: Callable[[str], None]) -> list[str]:
     """Loads the images that a restore has left for the running node. Existing tags stay as they are.
 
-    Raises RpcError, CommandError.
+    Returns a message for each image that cannot be loaded; those stay for the next call. Raises RpcError if containerd
+    does not respond.
     """
     directory = layout.restored_images
     index = directory / "index.json"
+    problems = []
     if index.exists():
+        remedy = f"to give up, remove {directory}"
+        try:
+            entries = json.loads(index.read_bytes())["manifests"]
+            pending = {entry["annotations"][_NAME]: entry for entry in entries}
+        except (ValueError, LookupError, TypeError) as error:
+            return [f"the restored images are skipped, since {index} is malformed ({error}); {remedy}"]
         async with open_images(f"unix://{layout.containerd_socket}") as images:
             existing_tags = {tag for image in await images.all() for tag in image.tags}
-            entries = json.loads(index.read_bytes())["manifests"]
-            _write_index(directory, [entry for entry in entries if entry["annotations"][_NAME] not in existing_tags])
-            try:
-                for name in await images.load(str(directory)):
+            failed = []
+            for name in [name for name in pending if name not in existing_tags]:
+                try:
+                    await images.load_entry(directory, pending[name], name)
                     report(f"restored image {name}")
-            except (ArchiveError, ValueError) as error:
-                raise CommandError(
-                    f"cannot load the restored images: {error}; to skip them, remove {directory}"
-                ) from error
+                except (ArchiveError, RpcError) as error:
+                    if is_outage(error):
+                        raise
+                    reason = error.message if isinstance(error, RpcError) else error
+                    failed.append(pending[name])
+                    problem = f"the restored image {name} is skipped: {reason}. Build or load it again; {remedy}"
+                    problems.append(escape_control_chars(problem))
+        if failed:
+            _write_index(directory, failed)
+            return problems
         index.unlink(missing_ok=True)
     file_move_journal.remove(directory)
+    return problems
 
 
 def _write_index(directory: Path, entries: list[Obj]) -> None:

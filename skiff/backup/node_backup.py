@@ -293,12 +293,13 @@ class BackupRun:
         return self._pods
 
     def _export_images(self, target: Path) -> None:
-        entries = []
+        entries: list[Obj] = []
         if self._config.container_runtime == "docker":
             self._progress("warning: Docker's images are not backed up; use `docker save`")
         elif self._config.pods:
             try:
-                entries = asyncio.run(images.local_images(self._layout))
+                entries, failures = asyncio.run(images.local_images(self._layout))
+                self._record_problems("lacks-images", failures)
             except (RpcError, ValueError) as error:
                 self._record_problems("lacks-images", [f"cannot list the images: {error}"])
         self._progress(f"local images: {len(entries)}")

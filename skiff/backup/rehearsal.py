@@ -1,17 +1,21 @@
 """`skiff backup verify`: reads a whole backup, and changes neither the cluster nor the repository."""
 
+import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from apimachinery import timestamps
 from component_base.clock import SystemClock
 from contracts.backup_manifests import Manifest, ManifestVolume
+from cri_shim.images.image_load import DirectoryFiles
 from skiff.backup import (
     copy_choice,
     datastore,
     file_move_journal,
+    images,
     manifests,
     repository_check,
     restore,
@@ -107,8 +111,23 @@ def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable
             if (store := scratch / "backup" / STORE).exists():
                 datastore.build_data_directory(unpacked.config, store, scratch / "etcd")
     with item(f"the images of node {backup.node}"):
-        restic.restore(backup.id, [IMAGES], scratch)
+        problems += [f"node {backup.node}: {problem}" for problem in _verify_images(restic, backup, scratch, report)]
     return problems
+
+
+def _verify_images(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable[[str], None]) -> list[str]:
+    """Returns a message for each image that a node could not load. Raises CommandError, OSError."""
+    try:
+        restic.restore(backup.id, [IMAGES], scratch)
+    except NoSpaceError as error:
+        file_move_journal.remove(scratch)
+        report(f"comparing the checksums of the images of node {backup.node} without storing them, since {error}")
+        restic.read_all(backup.id)
+        return images.verify(partial(images.open_saved, restic, backup.id))
+    if not os.path.lexists(scratch / IMAGES / "index.json"):
+        return []
+    files = DirectoryFiles(scratch)  # so that no link leads outside
+    return images.verify(lambda name: files.open(f"{IMAGES}/{name}"))
 
 
 def verify_volume(restic: Restic, volume: ManifestVolume, report: Callable[[str], None]) -> str:

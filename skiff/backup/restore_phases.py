@@ -493,7 +493,7 @@ def _complete(layout: Layout, move_journal: FileMoveJournal) -> None:
 def _import_images(context: RestoreContext) -> None:
     if launch.supervisor_pid(context.layout):  # otherwise `skiff up` does it
         try:
-            asyncio.run(images.import_restored(context.layout, context.report))
+            context.problems.extend(asyncio.run(images.import_restored(context.layout, context.report)))
         except RpcError as error:
             context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from apimachinery import Obj
+from cri_shim.images.image_refs import parse_reference
 from diagnostics.why.objects import field
 from kubeclient.drain import is_mirror_pod
 from skiff.backup import workload_state
@@ -24,6 +25,9 @@ class Report:
 
     image: str
     node: str
+    #: Whether the node has named another repository's digest, as earlier versions and other runtimes do if two names
+    #: have the same image ID. The tag's own repository may lack that digest.
+    is_foreign: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +72,10 @@ def choose(
         image = reports[-1].image
         nodes = {report.node for report in reports if report.image == image}
         users = [obj for owner in saved for obj in (owner, *owner.dependents) if tag in _images([obj])]
-        if (
+        saved_ids = sorted(image_id for saved_tag, image_id in evidence.saved_images if saved_tag == tag)
+        if reports[-1].is_foreign and len(saved_ids) == 1:  # a local image has no repository to pull from
+            chosen[tag] = saved_ids[0]
+        elif (
             not nodes.isdisjoint(evidence.trusted_nodes)
             or (tag, image) in evidence.saved_images
             or ("@" in image and nodes == {report.node for report in reports})
@@ -86,6 +93,19 @@ def describe_unconfirmed(tag: str, reports: Sequence[Report]) -> str:
         f"only workers say which image {tag} was at the backup, and it could run on other nodes: {', '.join(found)}; "
         "check that, and confirm one by giving it to its workload with `kubectl set image`"
     )
+
+
+def describe_foreign(moved: Mapping[str, Sequence[Report]], chosen: Mapping[str, str]) -> list[str]:
+    """Returns a warning for each chosen digest that was reported only for other repositories."""
+    lines = []
+    for tag, reports in moved.items():
+        sources = [report for report in reports if report.image == chosen.get(tag)]
+        if sources and all(report.is_foreign for report in sources):
+            lines.append(
+                f"warning: {chosen[tag]} has the digest that its node reported for another repository; "
+                "if it cannot be pulled, choose an image with `kubectl set image`"
+            )
+    return lines
 
 
 def pin(objects: Sequence[SavedObject], images: Mapping[str, str]) -> None:
@@ -124,8 +144,16 @@ def _reports(objects: Sequence[SavedObject]) -> dict[str, list[Report]]:
                 tag, image = tags.get(status["name"]), _DIGEST.fullmatch(status.get("imageID", ""))
                 if tag and image and not _DIGEST.fullmatch(tag):
                     exact = f"{tag}@{image['digest']}" if image["repository"] else image[0]
-                    found.setdefault(tag, []).append(Report(exact, field(pod.body, "spec.nodeName", "")))
+                    is_foreign = bool(image["repository"]) and _repository(image[0]) != _repository(tag)
+                    found.setdefault(tag, []).append(Report(exact, field(pod.body, "spec.nodeName", ""), is_foreign))
     return found
+
+
+def _repository(reference: str) -> str:
+    try:
+        return parse_reference(reference).name
+    except ValueError:
+        return ""
 
 
 def _images(objects: Sequence[SavedObject]) -> set[str]:

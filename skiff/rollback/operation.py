@@ -196,6 +196,7 @@ class Rollback:
         elif earlier and not earlier.has_started:  # no pod has written since it saved the state
             self._progress = replace(self._progress, saved=earlier.saved, volumes=earlier.volumes, ready=earlier.ready)
         image_pins.pin(self._saved, self._progress.images)
+        self.lines += image_pins.describe_foreign(moved, self._progress.images)
         unconfirmed = sorted(moved.keys() - self._progress.images.keys())
         self.obstacles += [image_pins.describe_unconfirmed(tag, moved[tag]) for tag in unconfirmed]
 
@@ -208,12 +209,13 @@ class Rollback:
         volumes = [volume for volume in await self._cluster.volumes() if volume.claim.namespace == self._namespace]
         evidence = image_pins.Evidence(trusted, {v.claim.name: v.node for v in volumes if v.is_bound})
         chosen, saved = image_pins.choose(moved, self._saved, live, evidence), set[tuple[str, str]]()
-        for node in self._manifest.nodes if moved.keys() - chosen.keys() else ():
+        doubtful = {tag for tag, reports in moved.items() if tag not in chosen or reports[-1].is_foreign}
+        for node in self._manifest.nodes if doubtful else ():
             if node.snapshot and node.name in trusted:
                 try:
                     access = await asyncio.to_thread(self._context.backups.access, self._manifest, node.name)
                     restic = Restic(access, None, self._cluster.report)
-                    saved |= await asyncio.to_thread(images.saved_ids, restic, node.snapshot, moved.keys() - chosen)
+                    saved |= await asyncio.to_thread(images.saved_ids, restic, node.snapshot, doubtful)
                 except (CommandError, OSError) as error:
                     self.lines.append(f"warning: the saved images of node {node.name} cannot be read: {error}")
         return image_pins.choose(moved, self._saved, live, dataclasses.replace(evidence, saved_images=saved))

@@ -20,6 +20,10 @@ _DOCKER_SETTINGS = ("Healthcheck", "Shell")
 _DOCKER_TYPE = "application/vnd.docker"
 
 
+class ForgedBaseError(Exception):
+    """buildah's storage has an image whose layers are not those of its ID."""
+
+
 class NodeImage(NamedTuple):
     id: str
     #: The OCI descriptor of its manifest.
@@ -36,6 +40,8 @@ class BaseImages:
     #: Runs buildah and returns its output.
     buildah: Callable[..., str]
     find_on_node: Callable[[str], NodeImage | None]
+    #: buildah's root directory.
+    storage: Path
     #: containerd's root directory.
     containerd: Path
     work_dir: Path
@@ -47,13 +53,15 @@ class BaseImages:
     _stored: list[str] | None = None
 
     def get(self, name: str, platform: str) -> BaseImage:
-        """Returns an image that buildah has. Raises ValueError, and the errors of `buildah`."""
+        """Returns an image that buildah has. Raises ValueError, ForgedBaseError, and the errors of `buildah`."""
         if (name, platform) not in self._found:
             image_id, config = self._fetch(name, platform)
+            self._require_layers(name, image_id, config)
             settings = config.get("config") or {}
             if any(settings.get(key) for key in (*_HIDDEN_SETTINGS, *_DOCKER_SETTINGS)):
                 visible = {key: value for key, value in settings.items() if key not in _HIDDEN_SETTINGS}
                 image_id = self._with_config(config | {"config": visible})
+                self._require_layers(name, image_id, config)
             self._found[name, platform] = BaseImage(image_id.removeprefix("sha256:"), settings)
         return self._found[name, platform]
 
@@ -83,6 +91,29 @@ class BaseImages:
         if self._stored is None:
             self._stored = self.buildah("images", "--quiet", "--no-trunc").replace("sha256:", "").split()
         return image_id.removeprefix("sha256:") in self._stored
+
+    def _require_layers(self, name: str, image_id: str, config: Obj) -> None:
+        if self._stored_diff_ids(image_id) != ((config.get("rootfs") or {}).get("diff_ids") or []):
+            raise ForgedBaseError(f"the layers of the base image {name} do not match its diff IDs")
+
+    def _stored_diff_ids(self, image_id: str) -> list[str]:
+        """Returns the diff IDs that buildah has computed for an image's layers, the lowest first.
+
+        Its storage is keyed by image ID, but not every version compares the layers with the config, and no command
+        prints them.
+        """
+
+        def records(kind: str) -> dict[str, Obj]:
+            files = self.storage.glob(f"*-{kind}/{kind}.json")
+            return {record["id"]: record for file in files for record in json.loads(file.read_bytes())}
+
+        layer_id = records("images").get(image_id.removeprefix("sha256:"), {}).get("layer", "")
+        layers = records("layers")
+        diff_ids = []
+        while layer := layers.pop(layer_id, None):
+            diff_ids.append(layer.get("diff-digest", ""))
+            layer_id = layer.get("parent", "")
+        return diff_ids[::-1]
 
     def _import(self, image: NodeImage) -> str:
         """Imports an OCI layout whose blobs are containerd's own files."""

@@ -136,7 +136,8 @@ async def load_builtin_images(node: ClusterSettings, layout: Layout, ready: Read
             if await load_into_docker(node.docker_socket, image):
                 report(f"image {image.name}")
             return
-        await import_restored(layout, report)
+        for problem in await import_restored(layout, report):
+            report(f"warning: {problem}")
         async with open_images(f"unix://{layout.containerd_socket}") as images:
             existing_tags = {tag for image in await images.all() for tag in image.tags}
             if node.container_runtime == "containerd" and DEFAULT_PAUSE_IMAGE not in existing_tags:

@@ -97,7 +97,8 @@ class NodeBackups:
                 (staging / IMAGES).chmod(0o700)
                 rename(staging / IMAGES, layout.restored_images)
                 try:
-                    asyncio.run(images.import_restored(layout, report))
+                    for problem in asyncio.run(images.import_restored(layout, report)):
+                        report(f"warning: {problem}")
                 except RpcError as error:
                     raise CommandError(f"{error.message}; `skiff up` there tries again") from error
 

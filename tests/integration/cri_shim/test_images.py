@@ -428,7 +428,7 @@ async def test_the_build_cache_is_bounded_and_can_be_pruned(
         monkeypatch.setattr(dockerfile_build, "MAX_CACHE_BYTES", 1_000_000)
         await builder.build(images, ["cached:2"], context / "Dockerfile", str(context), [])
         assert await asyncio.to_thread(builder.prune) < 1_000_000
-        assert await images.descriptor("cached:1") is not None
+        assert await images.find("cached:1") is not None
     unmount_below(tmp_path)
 
 

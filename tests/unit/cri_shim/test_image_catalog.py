@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from component_base.rpc import Code, RpcError
-from cri_shim.images.image_catalog import ImageCatalog
+from cri_shim.images.image_catalog import ImageCatalog, ImageInfo, find_image
 from skiff_pb.containerd import containerd_pb2 as pb
 
 
@@ -48,3 +48,48 @@ async def test_an_image_with_a_malformed_config_or_size_is_listed() -> None:
             return 1
 
     assert [(image.id, image.size) for image in await catalog(Malformed(Code.OK)).list()] == [("sha256:2", 101)]
+
+
+ID, FIRST, SECOND, FOREIGN = (f"sha256:{digit * 64}" for digit in "a123")
+APP = "docker.io/library/app"
+TARGETS = {
+    f"a.example/other@{FOREIGN}": FOREIGN,
+    f"{APP}@{FIRST}": FIRST,
+    f"{APP}@{SECOND}": SECOND,
+    f"{APP}:2": SECOND,
+    "docker.io/library/built:1": FIRST,
+}
+
+
+@pytest.mark.parametrize(
+    ("requested", "expected"),
+    [
+        ("app:2", f"{APP}@{SECOND}"),
+        (f"app:2@{FIRST}", f"{APP}@{FIRST}"),
+        ("app:moved", f"{APP}@{FIRST}"),
+        ("built:1", ID),
+        (ID, ID),
+        ("", ID),
+    ],
+)
+def test_a_container_reports_only_a_digest_of_the_name_that_it_requested(requested: str, expected: str) -> None:
+    digests = [name for name in TARGETS if "@" in name]
+    assert ImageInfo(ID, {}, "", 0, digests=digests, targets=TARGETS).reference(requested) == expected
+
+
+def test_a_name_comes_before_an_id_that_begins_like_it() -> None:
+    named = ImageInfo(FIRST, {}, "", 0, names=["docker.io/library/aaaaaaa:latest"])
+    images = [ImageInfo(ID, {}, "", 0), named]
+    assert [find_image(images, text) for text in ("aaaaaaa", "aaaaaaaa", "aaaaaa")] == [named, images[0], None]
+
+
+async def test_a_media_type_cannot_hide_an_image_from_garbage_collection() -> None:
+    class Mislabelled(Unreadable):
+        async def read_json(self, digest: str) -> dict[str, Any]:
+            entry = {"digest": "sha256:2", "mediaType": "application/vnd.oci.image.index.v1+json"}
+            return {"manifests": [entry]} if digest == "sha256:1" else {"config": {"digest": ID}, "layers": []}
+
+        async def size(self, digest: str) -> int:
+            return 1
+
+    assert [image.id for image in await catalog(Mislabelled(Code.OK)).list()] == [ID]

@@ -44,7 +44,8 @@ class Registry:
         self.pulls -= 1
 
     async def resolve(self) -> str:
-        body = json.dumps({"config": {"digest": f"sha256:{self.tag}", "size": 1}, "layers": [LAYER]}).encode()
+        config = {"digest": sha256_digest(self.tag.encode()), "size": 1}
+        body = json.dumps({"config": config, "layers": [LAYER]}).encode()
         self.manifests[sha256_digest(body)] = body
         return sha256_digest(body)
 
@@ -55,7 +56,7 @@ class Registry:
     @asynccontextmanager
     async def blob(self, blob: object, offset: int) -> AsyncIterator[AsyncIterator[bytes]]:
         async def chunks() -> AsyncIterator[bytes]:
-            yield b"x"
+            yield self.tag.encode()
 
         yield chunks()
 
@@ -68,23 +69,27 @@ class Registry:
     async def lease_if_present(self, digest: str, lease: str) -> bool:
         return digest in self.stored
 
+    async def size(self, digest: str) -> int:
+        return 1
+
     async def offset(self, ref: str) -> int:
         return 0
 
     async def write(self, ref: str, chunks: AsyncIterator[bytes], *, digest: str, **options: Any) -> None:
-        assert digest not in self.at_work, "two writers of one blob"
-        self.at_work.add(digest)
+        assert ref not in self.at_work, "two writers of one download"
+        self.at_work.add(ref)
         self.written.append(digest)
         await self.go_on.acquire()
-        self.at_work.remove(digest)
+        self.at_work.remove(ref)
         self.stored.add(digest)
 
     async def read(self, digest: str) -> bytes:
         return self.manifests[digest]
 
-    async def unpack(self, manifest: bytes, lease: str, wait_for_layer: Callable[[int], Awaitable[None]]) -> None:
+    async def unpack(self, manifest: bytes, lease: str, wait_for_layer: Callable[[int], Awaitable[None]]) -> str:
         await wait_for_layer(0)
         self.stored.add(sha256_digest(manifest))
+        return str(json.loads(manifest)["config"]["digest"])
 
     async def names(self) -> list[pb.Image]:
         return self.images
@@ -134,6 +139,23 @@ async def test_a_layer_of_two_images_is_fetched_once(registry: Registry) -> None
         registry.go_on.release()
     await asyncio.gather(*pulls)
     assert registry.written.count("sha256:shared") == 1
+
+
+async def test_a_registry_cannot_stall_or_spoil_the_download_from_another(registry: Registry) -> None:
+    images = puller(registry)
+    pulls = [asyncio.create_task(images.pull(f"{host}.example/app:1", None)) for host in "ab"]
+    await settled()
+    assert len([ref for ref in registry.at_work if "sha256:shared" in ref]) == 2
+    for _ in range(4):
+        registry.go_on.release()
+    await asyncio.gather(*pulls)
+
+
+async def test_a_pull_that_is_interrupted_leaves_no_tag_that_counts_as_loaded(registry: Registry) -> None:
+    registry.go_on = asyncio.Semaphore(2)
+    await puller(registry).pull("a.example/app:1")
+    first, *_, last = (image.name for image in registry.images)
+    assert (first.partition("@")[0], last) == ("a.example/app", "a.example/app:1")
 
 
 async def test_a_stored_manifest_is_reused_only_within_its_repository(registry: Registry) -> None:

@@ -61,6 +61,18 @@ def test_a_worker_decides_about_what_only_it_runs(bound: SavedObject) -> None:
     assert chosen([pod("w", OLD)], bound, workload("db:1")) == OLD
 
 
+def test_another_repositorys_digest_gives_way_to_the_saved_local_image() -> None:
+    pods = [pod("a", f"tenant.example/other@{OTHER}")]
+    assert chosen(pods, evidence=image_pins.Evidence({"a"}, {}, {("web:1", OLD)})) == OLD
+
+
+@pytest.mark.parametrize(("repository", "warnings"), [("docker.io/library/web", 0), ("tenant.example/other", 1)])
+def test_another_repositorys_digest_is_pinned_only_with_a_warning(repository: str, warnings: int) -> None:
+    moved = image_pins.moved_tags([pod("a", f"{repository}@{OLD}")], [pod("w", NEW)])
+    pins = image_pins.choose(moved, [workload()], [], EVIDENCE)
+    assert len(image_pins.describe_foreign(moved, pins)) == warnings
+
+
 def test_a_trusted_node_confirms_an_image_id() -> None:
     assert chosen([pod("a", OLD), pod("w", OLD)]) == OLD
     assert chosen([pod("a", OLD), pod("w", OTHER)]) is None

@@ -97,7 +97,7 @@ class ImagePuller:
         local_image = image_status if policy != "Always" else None
         if local_image is not None and (
             image.startswith(LOCAL_IMAGE_PREFIX)
-            or await self._pull_manager.is_accessible(container.image, local_image.id, get_credentials)
+            or await self._pull_manager.is_accessible(container.image, local_image, get_credentials)
         ):
             event_message = (
                 f'Container image "{container.image}" already present on machine and can be accessed by the pod'

@@ -27,6 +27,19 @@ from skiff_pb.cri import runtime_pb2 as cri
 log = logging.getLogger(__name__)
 
 
+def _full_names(name: str) -> set[str]:
+    """Returns the names that a runtime may expand an image name to."""
+    return {name, f"docker.io/{name}", f"docker.io/library/{name}"}
+
+
+def _is_preloaded(image: str, found: cri.Image, record: ImagePulledRecord) -> bool:
+    """Returns whether a pod's image name is a tag of `found`, of a repository that it was never pulled from."""
+    tag = image if image_repository(image) != image else f"{image}:latest"
+    repositories = set(map(image_repository, _full_names(tag).intersection(found.repo_tags)))
+    pulled = set(map(image_repository, found.repo_digests)).union(*map(_full_names, record.credentialMapping))
+    return bool(repositories) and repositories.isdisjoint(pulled)
+
+
 class ImagePullManager:
     """Tracks which credentials pulled each image, to decide which pods may reuse it (KEP-2535)."""
 
@@ -40,14 +53,14 @@ class ImagePullManager:
         self._pulls: Counter[str] = Counter()
 
     async def is_accessible(
-        self, image: str, image_ref: str, credentials: Callable[[], Awaitable[Sequence[RegistryCredential]]]
+        self, image: str, found: cri.Image, credentials: Callable[[], Awaitable[Sequence[RegistryCredential]]]
     ) -> bool:
-        """Returns whether a pod may use the image `image_ref`, which is already on the node, without pulling it again.
+        """Returns whether a pod may use the image that was `found` on the node under the name `image`, without a pull.
 
         `credentials` fetches the pod's registry credentials and is only called if they are needed.
         """
         try:
-            record, pulled_by_us = await asyncio.to_thread(self._read_record, image, image_ref)
+            record, pulled_by_us = await asyncio.to_thread(self._read_record, image, found)
         except (OSError, ValueError) as error:
             log.warning("the record of image %s cannot be read, so it is pulled again: %s", image, error)
             return False
@@ -65,11 +78,14 @@ class ImagePullManager:
         if matched_secret is None:
             return False
         if matched_secret not in access.kubernetesSecrets and len(access.kubernetesSecrets) < MAX_SECRETS:
-            await self._record_access(image, image_ref, ImagePullCredentials(kubernetesSecrets=(matched_secret,)))
+            await self._record_access(image, found.id, ImagePullCredentials(kubernetesSecrets=(matched_secret,)))
         return True
 
-    def _read_record(self, image: str, image_ref: str) -> tuple[ImagePulledRecord | None, bool]:
-        record = self._records.pulled.get(image_ref)
+    def _read_record(self, image: str, found: cri.Image) -> tuple[ImagePulledRecord | None, bool]:
+        record = self._records.pulled.get(found.id)
+        # Records are kept by ID. Whoever pulls a copy of a preloaded image must not lock out the users of its tag.
+        if record is not None and _is_preloaded(image, found, record):
+            record = None
         return record, record is not None or self._records.intents.get(image) is not None
 
     async def begin_pull(self, image: str) -> None:

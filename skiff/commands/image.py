@@ -346,7 +346,10 @@ async def _print_progress(images: ImageStore, name: str) -> None:
 @click.option("--ignore-not-found", is_flag=True, help="Succeed even if an image does not exist.")
 @with_target
 def remove(target: Target, names: tuple[str, ...], ignore_not_found: bool) -> None:
-    """Remove images with all their tags. Containers that use them continue to run."""
+    """Remove images with all their tags. Containers that use them continue to run.
+
+    The name of a pulled image leaves the built or loaded tags of the same image alone.
+    """
 
     async def remove_all(images: ImageStore) -> list[str]:
         return [name for name in names if not await images.remove(name)]

@@ -5,6 +5,7 @@ SKIFF_TEST_BACKUP names a conda environment with PostgreSQL and SeaweedFS.
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import json
 import os
@@ -21,9 +22,11 @@ import pytest
 import yaml
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
+from cri_shim.images.image_build import oci_archive
 from skiff.node.config.settings import Layout
 from tests.e2e.cluster import eventually, kubectls
 from tests.e2e.test_backup import APPLICATION
+from tests.support.forged_images import pulled_names, runnable_image, store_unverified, with_last_layer, write_layout
 from tests.support.hosts.host import COMMAND_TIMEOUT, SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import TIMEOUT_FACTOR
@@ -197,6 +200,29 @@ def deploy_movable(control_plane: Host, node: Host) -> None:
 def join(control_plane: Host, node: Host, *token_flags: str) -> None:
     output = control_plane.skiff("token", "create", *token_flags).stdout
     skiff(node, *output[output.index("join --") :].splitlines()[0].split(), "--no-kubeconfig", node.cgroup_flag)
+
+
+def test_a_forged_image_neither_enters_a_backup_nor_stops_the_start(hosts: list[Host], tmp_path: Path) -> None:
+    old, new, *_ = hosts
+    repository = repository_flags(old, old.directory.parent / "repository")
+    mine = runnable_image("mine:1")
+    (tmp_path / "mine.tar").write_bytes(oci_archive(mine))
+    skiff(old, "up", "--no-kubeconfig", old.cgroup_flag)
+    skiff(old, "image", "load", str(tmp_path / "mine.tar"))
+    forged = with_last_layer(mine)
+    socket = Layout.of(old.directory).containerd_socket
+    asyncio.run(store_unverified(socket, forged, pulled_names("a.example/tenant", forged)))
+    skiff(old, "backup", "create", *repository)
+    skiff(old, "backup", "verify", *repository)
+    skiff(old, "delete", "--yes")
+
+    skiff(new, "restore", *repository)
+    # As in a backup of an earlier version.
+    write_layout(Layout.of(new.directory).restored_images, with_last_layer(runnable_image("bad:1")))
+    assert "the restored image docker.io/library/bad:1 is skipped" in skiff(new, "up", "--no-kubeconfig")
+    eventually(lambda: kubectl(new, "run", "mine", "--image=mine:1", "--image-pull-policy=Never"), "a pod is created")
+    assert eventually(lambda: kubectl(new, "logs", "mine"), "the pod has run") == b"genuine"
+    assert TOOLBOX_IMAGE in skiff(new, "image", "list")
 
 
 def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[Host]) -> None:

@@ -1,13 +1,19 @@
-"""The IDs of the local images in a backup are read with real restic."""
+"""The local images in a backup are read and verified with real restic."""
 
 import json
+import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
-from cri_shim.images.image_build import sha256_digest
-from skiff.backup import images
-from skiff.backup.catalog import IMAGES
+import pytest
+
+from cri_shim.images.image_build import LAYER_TYPE, blob_path, sha256_digest
+from skiff.backup import images, rehearsal
+from skiff.backup.catalog import IMAGES, NodeBackup
+from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.node.config.settings import Layout
+from tests.support.forged_images import last_layer, runnable_image, with_last_layer, write_layout
 from tests.support.restic_repository import create_repository
 
 
@@ -30,3 +36,26 @@ def test_the_id_of_a_saved_image_is_found_by_its_short_name(tmp_path: Path) -> N
     snapshot, _ = restic.backup(tmp_path / "part", [IMAGES], "a", [])
 
     assert images.saved_ids(restic, snapshot, ["web", "web:2", "not valid"]) == {("web", image_id)}
+
+
+@pytest.mark.parametrize("fits", [True, False])
+def test_verification_names_the_images_that_cannot_be_loaded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fits: bool
+) -> None:
+    good, forged, damaged = map(runnable_image, ("good:1", "forged:1", "damaged:1"))
+    compressed = subprocess.run(["zstd"], input=last_layer(good), capture_output=True, check=True).stdout
+    saved = with_last_layer(good, compressed, f"{LAYER_TYPE}+zstd"), with_last_layer(forged), damaged
+    write_layout(directory := tmp_path / "part" / IMAGES, *saved)
+    (directory / blob_path(sha256_digest(last_layer(damaged)))).write_bytes(b"marker")
+    create_repository(tmp_path / "repository", "secret")
+    restic = Restic(RepositoryAccess(str(tmp_path / "repository"), "secret"), None, print)
+    snapshot, _ = restic.backup(tmp_path / "part", [IMAGES], "a", [])
+    if not fits:
+        monkeypatch.setattr(restic, "restore", Mock(side_effect=NoSpaceError("the disk is full")))
+
+    part = NodeBackup(id=snapshot, node="a", cluster_id="ours", time=1)
+    first, second = rehearsal.rehearse(restic, part, tmp_path / "scratch", print)
+    assert first.startswith(f"node a: image {forged.name} cannot be restored")
+    assert first.endswith("does not match its diff ID")
+    assert second.startswith(f"node a: image {damaged.name} cannot be restored")
+    assert second.endswith("does not match its digest")

@@ -1,6 +1,7 @@
 """Images whose manifest has another image's config, and so its ID."""
 
 import json
+import os
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -9,6 +10,7 @@ from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
 from component_base.rng import system_rng
 from cri_shim.containerd_client import ContainerdClient
+from cri_shim.images.builtin_images import find_busybox
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import (
     LAYER_TYPE,
@@ -16,6 +18,7 @@ from cri_shim.images.image_build import (
     BuiltImage,
     LayerFileEntry,
     blob_path,
+    build_image,
     encode_json,
     encode_manifest,
     layer_tar,
@@ -24,6 +27,13 @@ from cri_shim.images.image_build import (
 from cri_shim.settings import NAMESPACE
 
 MARKER_LAYER = layer_tar([LayerFileEntry("/note", b"forged")])
+
+
+def runnable_image(name: str) -> BuiltImage:
+    """Returns an image that prints "genuine" from its last layer, which no other image has."""
+    base = [LayerFileEntry("/bin/busybox", Path(find_busybox()).read_bytes(), 0o755)]
+    own = [LayerFileEntry("/note", b"genuine"), LayerFileEntry("/unique", os.urandom(8))]
+    return build_image(f"docker.io/library/{name}", [base, own], {"Cmd": ["/bin/busybox", "cat", "/note"]}, "amd64")
 
 
 def image_id(image: BuiltImage) -> str:
@@ -46,16 +56,17 @@ def with_last_layer(image: BuiltImage, blob: bytes = MARKER_LAYER, media_type: s
 
 
 def write_layout(directory: Path, *images: BuiltImage) -> None:
-    """Writes an OCI layout, as a backup has it."""
-    (directory / "blobs/sha256").mkdir(parents=True)
+    """Adds images to an OCI layout, as a backup has it."""
+    (directory / "blobs/sha256").mkdir(parents=True, exist_ok=True)
     (directory / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
-    entries = []
+    index = directory / "index.json"
+    entries = json.loads(index.read_bytes())["manifests"] if index.exists() else []
     for image in images:
         for data in (image.manifest, *image.blobs.values()):
             (directory / blob_path(sha256_digest(data))).write_bytes(data)
         descriptor = {"mediaType": MANIFEST_TYPE, "digest": image.manifest_digest, "size": len(image.manifest)}
         entries.append({**descriptor, "annotations": {"io.containerd.image.name": image.name}})
-    (directory / "index.json").write_bytes(encode_json({"schemaVersion": 2, "manifests": entries}))
+    index.write_bytes(encode_json({"schemaVersion": 2, "manifests": entries}))
 
 
 async def store_unverified(socket: Path, image: BuiltImage, names: Sequence[str], loaded_at: float = 0) -> None:

@@ -2,7 +2,6 @@
 
 import gzip
 import json
-import os
 import shutil
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -23,9 +22,7 @@ from cri_shim.images.image_build import (
     LAYER_TYPE,
     MANIFEST_TYPE,
     BuiltImage,
-    LayerFileEntry,
     blob_path,
-    build_image,
     encode_json,
     encode_manifest,
     sha256_digest,
@@ -36,12 +33,13 @@ from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.images import shared_pb2 as shared
 from tests.integration.cri_shim.node import Node
 from tests.integration.cri_shim.registry import Registry, push_manifest, started_registry
-from tests.integration.cri_shim.test_images import busybox_layer, image_status, pull, run_once, unmount_below
+from tests.integration.cri_shim.test_images import image_status, pull, run_once, unmount_below
 from tests.support.forged_images import (
     MARKER_LAYER,
     image_id,
     last_layer,
     pulled_names,
+    runnable_image,
     store_unverified,
     with_last_layer,
     write_layout,
@@ -75,15 +73,10 @@ async def store(shim: Node) -> AsyncIterator[ImageStore]:
                 await images.remove(image.id)
 
 
-def new_image(name: str) -> BuiltImage:
-    layers = [busybox_layer(), [LayerFileEntry("/note", b"genuine"), LayerFileEntry("/unique", os.urandom(8))]]
-    return build_image(f"docker.io/library/{name}", layers, {"Cmd": ["/bin/busybox", "cat", "/note"]}, "amd64")
-
-
 @pytest_asyncio.fixture(loop_scope="session")
 async def victim(store: ImageStore) -> BuiltImage:
     """Its name sorts after those of the loopback registry."""
-    image = new_image("mine:1")
+    image = runnable_image("mine:1")
     await store.load_built(image)
     return image
 
@@ -203,7 +196,7 @@ async def test_removing_a_pulled_name_keeps_the_built_image(
     shim: Node, registry: Registry, store: ImageStore, victim: BuiltImage, is_dangling: bool
 ) -> None:
     if is_dangling:
-        await store.load_built(new_image("mine:1"))
+        await store.load_built(runnable_image("mine:1"))
     name = await push_and_pull(shim, registry, victim)
     assert await store.remove(name)
     status = await image_status(shim, image_id(victim))
@@ -283,7 +276,7 @@ async def test_a_backup_names_a_local_image_with_a_wrong_layer(shim: Node, victi
 
 @pytest.mark.usefixtures("store")
 async def test_a_bad_restored_image_does_not_stop_the_others(shim: Node, tmp_path: Path) -> None:
-    bad, lacking, good = new_image("bad:1"), new_image("lacking:1"), new_image("good:1")
+    bad, lacking, good = runnable_image("bad:1"), runnable_image("lacking:1"), runnable_image("good:1")
     write_layout(directory := tmp_path / "restored", with_last_layer(bad), lacking, good)
     (manifest := directory / blob_path(lacking.manifest_digest)).unlink()
     lines: list[str] = []

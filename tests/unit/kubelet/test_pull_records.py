@@ -134,6 +134,25 @@ async def test_images_that_were_there_before(tmp_path: Path, policy: str, waits:
     assert await node.start() == waits
 
 
+@pytest.mark.parametrize(
+    ("image", "is_accessible"),
+    [
+        ("mine", True),
+        ("docker.io/library/mine:latest", True),
+        ("pulled:1", False),
+        (PRIVATE, False),
+        ("mine@sha256:1", False),
+        ("sha256:id", False),
+    ],
+)
+async def test_a_pulled_copy_does_not_lock_a_preloaded_tag(node: Node, image: str, is_accessible: bool) -> None:
+    tags = ["docker.io/library/mine:latest", "docker.io/library/pulled:1", PRIVATE]
+    found = cri.Image(id="sha256:id", repo_tags=tags, repo_digests=["docker.io/library/pulled@sha256:1"])
+    node.runtime.image_status = AsyncMock(return_value=found)  # type: ignore[method-assign]
+    assert await node.start(secret("right"), policy="Always") == ""
+    assert await node.start(image=image, policy="Never") == ("" if is_accessible else "ErrImageNeverPull")
+
+
 async def test_pull_across_restart_stays_private(node: Node) -> None:
     await node.access.begin_pull(PRIVATE)
     node.runtime.images.add(PRIVATE)

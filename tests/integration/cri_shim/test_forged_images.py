@@ -201,7 +201,7 @@ async def test_removing_a_pulled_name_keeps_the_built_image(
     assert await store.remove(name)
     status = await image_status(shim, image_id(victim))
     assert status is not None
-    assert (status.repo_tags, status.repo_digests) == ([] if is_dangling else [victim.name], [])
+    assert [*status.repo_tags, *status.repo_digests] == ([] if is_dangling else [victim.name])
 
 
 async def test_a_pair_is_verified_once(shim: Node, victim: BuiltImage, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -38,6 +38,7 @@ from tests.unit.kubelet.pods import make_pod
 
 PRIVATE = "registry.example.com/team/app:1"
 PUBLIC = "registry.example.com/public:1"
+DIGEST = f"sha256:{64 * '1'}"
 
 
 def secret(password: str, name: str = "pull", uid: str = "") -> FetchedSecret:
@@ -141,13 +142,13 @@ async def test_images_that_were_there_before(tmp_path: Path, policy: str, waits:
         ("docker.io/library/mine:latest", True),
         ("pulled:1", False),
         (PRIVATE, False),
-        ("mine@sha256:1", False),
+        (f"mine@{DIGEST}", False),
         ("sha256:id", False),
     ],
 )
 async def test_a_pulled_copy_does_not_lock_a_preloaded_tag(node: Node, image: str, is_accessible: bool) -> None:
     tags = ["docker.io/library/mine:latest", "docker.io/library/pulled:1", PRIVATE]
-    found = cri.Image(id="sha256:id", repo_tags=tags, repo_digests=["docker.io/library/pulled@sha256:1"])
+    found = cri.Image(id="sha256:id", repo_tags=tags, repo_digests=[f"docker.io/library/pulled@{DIGEST}"])
     node.runtime.image_status = AsyncMock(return_value=found)  # type: ignore[method-assign]
     assert await node.start(secret("right"), policy="Always") == ""
     assert await node.start(image=image, policy="Never") == ("" if is_accessible else "ErrImageNeverPull")

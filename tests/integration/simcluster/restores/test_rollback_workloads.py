@@ -165,6 +165,7 @@ def test_a_moved_tag_is_pinned(site: Site) -> None:
     report("db-0", "1")
     site.back_up()
     report("web-0", "2")
+    assert "reported for another repository" in site.roll_back("--dry-run")
     for _ in range(2):
         site.roll_back()
         assert f"web:stable@sha256:{'1' * 64}" in site.started()

@@ -8,6 +8,10 @@ from apimachinery.quantity import BINARY_SI, DECIMAL_SI, Quantity
 from component_base.durations import parse_duration
 
 MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
+#: The default of --eviction-hard.
+EVICTION_HARD = (
+    "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%"
+)
 
 
 @dataclass(frozen=True, slots=True)

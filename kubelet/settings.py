@@ -16,15 +16,12 @@ from kubelet.containers.quantities import quantity_to_int
 from kubelet.containers.sysctls import allowed_sysctls
 from kubelet.devices import cpu_manager
 from kubelet.devices import topology as numa
-from kubelet.eviction_thresholds import EvictionSettings, parse_hard_thresholds, parse_thresholds
+from kubelet.eviction_thresholds import EVICTION_HARD, EvictionSettings, parse_hard_thresholds, parse_thresholds
 from kubelet.images import credential_providers as providers
 from kubelet.images.pull_records import NEVER_PRELOADED, POLICIES, CredentialVerificationPolicy
 from kubelet.machine_info import process_count
 from serving import component_flags, config_file
 
-EVICTION_HARD = (
-    "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%"
-)
 #: The default PID limit of a pod, threads included. Upstream has none, so one pod can exhaust the host's PIDs.
 POD_MAX_PIDS = 16_384
 #: The schema of the KubeletConfiguration file for --config.

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 
 import msgspec
 from msgspec.structs import replace
@@ -47,8 +48,8 @@ def assemble(
             volumes[volume.name] = replace(volume, missing=f"node {volume.node} {reason}")
     known = existed | {volume.name for volume in after}
     for node in sorted(parts, key=lambda name: draft.node(name).worker):
-        orphans = [volume for volume in _reported_volumes(node, parts[node]) if volume.name not in known]
-        for volume in orphans[:MAX_ORPHANS]:
+        orphans = (volume for volume in _reported_volumes(node, parts[node]) if volume.name not in known)
+        for volume in islice(orphans, MAX_ORPHANS):
             volumes.setdefault(volume.name, volume)
     return replace(draft, volumes=tuple(sorted(volumes.values(), key=lambda volume: (volume.label, volume.name))))
 

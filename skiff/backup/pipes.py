@@ -10,7 +10,7 @@ BUFFER_BYTES = 1 << 20
 
 
 @contextmanager
-def output_of(write: Callable[[int], None], *symptoms: type[Exception]) -> Iterator[IO[bytes]]:
+def output_of(write: Callable[[int], object], *symptoms: type[Exception]) -> Iterator[IO[bytes]]:
     """Calls `write` with a file descriptor in a thread, and yields what it writes. In the end, raises its error.
 
     That error also replaces the reader's `symptoms` of a truncated stream. A reader that stops early causes SIGPIPE.

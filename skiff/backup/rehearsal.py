@@ -26,11 +26,13 @@ from skiff.backup.archive import STORE
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.backup.disk_reserve import DiskReserve, NoSpaceError
 from skiff.backup.repository import Backups, cluster_id_of, prune_lock
-from skiff.backup.restic import Restic
+from skiff.backup.restic import MAX_SECONDS, Restic
 from skiff.backup.saved_files import SavedFiles
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
+
+WORKER_IMAGES_SECONDS = 7200.0
 
 
 @dataclass
@@ -50,7 +52,7 @@ def verify(
     """
     if parent is None:
         parent = next(filter(Path.is_dir, (storage_checks.volumes_directory(layout), layout.state)))
-    with schedules.backup_lock(layout, report), prune_lock(layout, report, is_reader=True):
+    with prune_lock(layout, report, is_reader=True):
         own = [
             backup for backup in backups.list() if backup.clusterId == cluster_id_of(layout) and not backup.namespace
         ]
@@ -65,7 +67,11 @@ def verify(
             try:
                 # Without a cache, which would hide damage.
                 restic = Restic(access, None, report, may_rebuild_index=False, reserve=DiskReserve())
-                problems = rehearse(restic, part, parent.resolve() / volume_data.SCRATCH, report)
+                # A worker can forge endless files, and this node's own backups wait for the lock.
+                restic.max_seconds = WORKER_IMAGES_SECONDS if node.worker else MAX_SECONDS
+                with schedules.backup_lock(layout, report):
+                    problems = rehearse(restic, part, parent.resolve() / volume_data.SCRATCH, report)
+                restic.max_seconds = MAX_SECONDS
                 for volume in (volume for volume in manifest.volumes if volume.node == node.name and volume.snapshot):
                     problem = verify_volume(restic, volume, report)
                     problems += [problem] if problem else []

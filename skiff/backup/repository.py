@@ -14,6 +14,7 @@ from component_base.file_locks import file_lock
 from contracts.backup_manifests import Manifest
 from skiff.backup import catalog, copy_choice, manifests, worker_passwords
 from skiff.backup.copy_choice import Candidate
+from skiff.backup.disk_allowance import NodeDisks
 from skiff.backup.records import Catalog, Record
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.errors import CommandError
@@ -65,7 +66,10 @@ class Repository:
 
     def restic(self, worker: str = "") -> Restic:
         access = self.access(worker)
-        return Restic(access, cache_directory(self._layout, access.digest) if self._layout else None, self._report)
+        if self._layout is None:
+            return Restic(access, None, self._report)
+        disks = NodeDisks.of(self._layout) if worker else None
+        return Restic(access, cache_directory(self._layout, access.digest), self._report, disks=disks)
 
     def snapshots(self, worker: str = "") -> list[Obj]:
         """Lists a repository. That of a worker may be missing. Listing the main one updates `catalog`."""

@@ -99,6 +99,8 @@ class RepositoryWriter:
 
     def accept(self, worker: str, part: NodeBackup, earlier: Collection[str]) -> NodeBackup:
         """Checks that a node's snapshots are in the repository, complete, and not `earlier`. Adds their full IDs."""
+        if worker and sum(bool(saved.snapshot) for saved in part.stored.values()) > catalog.MAX_SNAPSHOTS:
+            raise CommandError(f"it reports more than {catalog.MAX_SNAPSHOTS} snapshots")
         restic = self.repository.restic(worker)
         self._listings[worker] = listing = restic.snapshots()
         added = [snapshot["id"] for snapshot in listing if snapshot["id"] not in earlier]

@@ -4,7 +4,6 @@ import hashlib
 import os
 import re
 import shutil
-import signal
 import subprocess
 import tempfile
 import time
@@ -19,14 +18,16 @@ from typing import Any
 import msgspec
 import orjson
 
-from component_base import subprocesses, xattrs
+from component_base import xattrs
 from component_base.durability import make_directories, sync_directory, write_private
 from component_base.logs import escape_control_chars
 from component_base.safe_paths import open_beneath, remove_tree
-from skiff.backup import pipes, restic_output, storage_variables, worker_passwords
-from skiff.backup.disk_reserve import DiskReserve, NoSpaceError
+from skiff.backup import pipes, read_limits, restic_output, storage_variables, worker_passwords
+from skiff.backup.disk_allowance import CacheAllowance, NodeDisks
+from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.restic_locks import LockOwner
 from skiff.backup.restic_output import Damage
+from skiff.backup.restic_process import ProcessMonitor
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
@@ -38,7 +39,6 @@ _NEEDS_HOST_FILES = ("sftp:", "rclone:", "azure:", "gs:", "rest:http+unix:")
 _FILE_VARIABLE = re.compile(r"(AWS|MINIO)_\w+_FILE|SSL_CERT_(FILE|DIR)|RESTIC_(CACERT|TLS_CLIENT_CERT)")
 _NO_DATA = Confinement()
 PROGRESS_SECONDS = 5.0
-SPACE_CHECK_SECONDS = 0.1
 #: restic itself retries an unreachable server for up to 15 minutes.
 CONNECT_SECONDS = 120.0
 #: Without a cache, a listing downloads a file for each volume of each backup.
@@ -52,7 +52,6 @@ INCOMPLETE = 3
 QUARANTINE = "damaged"
 #: How many IDs fit on one command line.
 MAX_IDS = 5000
-MAX_OUTPUT_BYTES = 512 << 20
 CHECK_SECONDS = 86_400.0
 _SUMMARY = b'{"message_type":"summary"'
 #: Before 0.17, restic retries each read of a missing or truncated file for a minute.
@@ -166,6 +165,7 @@ class Restic:
     Only one instance at a time may check or repair with a `cache` directory.
     Without `may_rebuild_index`, a restore never writes to the repository.
     With a `reserve`, methods also raise NoSpaceError, and leave what they have restored to the caller.
+    A worker's repository is read within `read_limits`, unless it `is_own`. With `disks`, so is what restic writes.
     restic gets the variables of `environment`, and those of `access`.
     """
 
@@ -177,6 +177,8 @@ class Restic:
         may_rebuild_index: bool = True,
         reserve: DiskReserve | None = None,
         environment: Mapping[str, str] = os.environ,
+        is_own: bool = False,
+        disks: NodeDisks | None = None,
     ) -> None:
         if shutil.which("restic") is None:
             raise ResticError("--repository needs restic; install it, for example with `apt install restic`")
@@ -188,6 +190,11 @@ class Restic:
         self._reserve = reserve
         self.cache = cache.resolve() if cache else None
         self.lock_owner = LockOwner(self.cache)
+        self.disks = disks
+        #: For each command.
+        self.max_seconds = MAX_SECONDS
+        self._cache_allowance = CacheAllowance(disks, self.cache, report) if disks and self.cache else None
+        self.is_untrusted = not is_own and bool(worker_passwords.worker_name_from_password(access.password))
         self._directory = access.directory()
         overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
         self._environment = {
@@ -197,6 +204,8 @@ class Restic:
             "RESTIC_PASSWORD": access.password,
             "RESTIC_PROGRESS_FPS": str(1 / PROGRESS_SECONDS),
         }
+        if self.is_untrusted:  # Go then collects garbage before it reaches the limit
+            self._environment["GOMEMLIMIT"] = str(read_limits.process_bytes() * 3 // 4)
         self._credential_files = [Path(os.path.expanduser(name)) for name in ("~/.aws", "~/.mc")]
         self._environment = with_absolute_paths(self._environment)
         for name in filter(_FILE_VARIABLE.fullmatch, self._environment):
@@ -208,8 +217,12 @@ class Restic:
             result = self._list_snapshots()
             # restic skips them, and succeeds.
             self.unreadable_snapshots = sorted(set(re.findall(r"load snapshot ([0-9a-f]{8})", _errors(result))))
+            if self.is_untrusted:
+                return read_limits.parse_snapshots(result.stdout)
             return orjson.loads(result.stdout) or []
-        except orjson.JSONDecodeError:
+        except read_limits.TooLargeError as error:
+            raise ResticError(f"repository {self.access} cannot be listed: {error}") from None
+        except (orjson.JSONDecodeError, msgspec.DecodeError, UnicodeError):
             raise ResticError(f"repository {self.access} cannot be listed: {_error_message(result)}") from None
         except ResticError as error:
             # On S3, `init` of restic 0.14 overwrites a config file that it cannot read, which ruins all backups.
@@ -226,7 +239,9 @@ class Restic:
         try:
             return run(timeout=CONNECT_SECONDS)
         except _TimeoutError:
-            if self.cache:  # the next attempt continues
+            if self.cache and not (
+                self._cache_allowance and self._cache_allowance.is_exceeded
+            ):  # the next attempt continues
                 raise
         self._run("cat", "config", "--no-lock", timeout=CONNECT_SECONDS / 6)
         return run(timeout=LIST_SECONDS)
@@ -273,7 +288,7 @@ class Restic:
                 write_private(private / "excluded", "\n".join(patterns).encode())
                 flags.append(f"--exclude-file={private}/excluded")
                 data = replace(data, sources=[*data.sources, private])
-            result = self._run("backup", "--json", *flags, "--", *names, data=data, timeout=min(timeout, MAX_SECONDS))
+            result = self._run("backup", "--json", *flags, "--", *names, data=data, timeout=timeout)
         summary = next(orjson.loads(line) for line in result.stdout.splitlines() if line.startswith(_SUMMARY))
         total = summary["total_bytes_processed"] / 1e6
         added = summary["data_added"] / 1e6
@@ -287,10 +302,9 @@ class Restic:
 
     def blobs(self) -> Iterator[str]:
         """Yields a line of TYPE ID for each blob in the index."""
-        with tempfile.TemporaryFile("w+", dir=self.cache) as file:
-            self._run("list", "blobs", "--quiet", "--no-lock", timeout=CHECK_SECONDS, stdout=file.fileno())
-            file.seek(0)
-            yield from file
+        run = partial(self._run, "list", "blobs", "--quiet", "--no-lock", timeout=CHECK_SECONDS)
+        with pipes.output_of(lambda descriptor: run(stdout=descriptor)) as stream:
+            yield from map(bytes.decode, stream)
 
     def read_all(self, snapshot: str) -> None:
         """Reads all files of a snapshot and compares their checksums, without storing them."""
@@ -318,8 +332,9 @@ class Restic:
 
     def _list(self, *arguments: str) -> Iterator[dict[str, Any]]:
         with pipes.output_of(partial(self.write_output, ("ls", "--json", *arguments)), ValueError) as stream:
-            stream.readline()  # the snapshot
-            yield from map(orjson.loads, stream)
+            lines = read_limits.lines(stream)
+            next(lines, None)  # the snapshot
+            yield from map(orjson.loads, lines)
 
     @cached_property
     def restores_holes(self) -> bool:
@@ -383,6 +398,8 @@ class Restic:
         """Removes snapshots, and with `prune` the data that no other snapshot uses."""
         for start in range(0, len(snapshots), MAX_IDS):
             flags = ["--prune"] if prune and start + MAX_IDS >= len(snapshots) else []
+            if flags and self.disks and self._directory:  # it copies what is still used before it deletes anything
+                flags.append(f"--max-repack-size={self.disks.repack_bytes(self._directory)}")
             batch = snapshots[start : start + MAX_IDS]
             result = self._run("forget", *flags, *batch, tolerate=_NOT_REMOVED, abort_on=_DENIED)
             if result.returncode or re.search(_NOT_REMOVED, _errors(result)):  # some versions succeed anyway
@@ -488,6 +505,7 @@ class Restic:
 
         A failure whose message matches the pattern `tolerate` is returned. One that matches `abort_on` ends restic.
         """
+        timeout = min(timeout, self.max_seconds)
         for attempt in range(LOCK_ATTEMPTS):
             with nullcontext() if "--no-lock" in arguments else self.lock_owner.use_hostname(shared=True):
                 result = self._run_once(arguments, data, timeout, abort_on, stdout)
@@ -515,6 +533,7 @@ class Restic:
             network=not self._directory,
             host_files=self.access.location.startswith(_NEEDS_HOST_FILES),
             hostname=self.lock_owner.hostname(),
+            max_memory_bytes=read_limits.process_bytes() if self.is_untrusted else 0,
         )
 
     def _run_once(
@@ -525,50 +544,41 @@ class Restic:
         abort_on: str = "",
         stdout: int = subprocess.PIPE,
     ) -> subprocess.CompletedProcess[bytes]:
-        command = ["restic", f"--cache-dir={self.cache}" if self.cache else "--no-cache", *arguments]
-        pipe = subprocess.PIPE
         confinement = self._confinement(data, read_only="--no-lock" in arguments)
-        written = [*data.targets, *([self.cache] if self.cache else [])]
-        self._check_space(written)
-        errors = b""
-        with volume_access.start(command, confinement, env=self._environment, stdout=stdout, stderr=pipe) as process:
-            for _ in range(int(timeout / PROGRESS_SECONDS)):
-                try:
-                    output, errors = self._communicate(process, written)
-                    self._check_space(written)
-                    return subprocess.CompletedProcess(command, process.returncode, output, errors)
-                except subprocess.TimeoutExpired as expired:
-                    errors = expired.stderr or b""
-                    if abort_on and re.search(abort_on.encode(), errors):
-                        process.send_signal(signal.SIGINT)
-                    if len(expired.output or b"") + len(errors) > MAX_OUTPUT_BYTES:
-                        process.kill()
-                        raise ResticError(f"repository {self.access}: restic {arguments[0]} lists too much") from None
-                    progress = restic_output.progress((expired.output or b"")[-4096:])
-                    self._report(f"restic {arguments[0]}: {progress}")
-            process.kill()
-        hint = restic_output.last_lines(errors.decode(errors="replace")) or "check the URL and the network"
-        hint = hint.replace(self.access.location, str(self.access))
-        raise _TimeoutError(f"repository {self.access}: restic {arguments[0]} timed out; {hint}")
+        streams = {"stdout": stdout, "stderr": subprocess.PIPE}
+        title = f"repository {self.access}: restic {arguments[0]}"
+
+        def report(text: str) -> None:
+            self._report(f"restic {arguments[0]}: {text}")
+
+        def run(cache: Path | None, check_space: Callable[[], None]) -> subprocess.CompletedProcess[bytes]:
+            command = ["restic", f"--cache-dir={cache}" if cache else "--no-cache", *arguments]
+            check_space()
+            with volume_access.start(command, confinement, env=self._environment, **streams) as process:
+                monitor = ProcessMonitor(process, confinement.max_memory_bytes, check_space)
+                return monitor.wait(timeout, PROGRESS_SECONDS, abort_on, report)
+
+        try:
+            if self._cache_allowance is None:
+                check = partial(self._check_space, [*data.targets, *([self.cache] if self.cache else [])])
+                result = run(self.cache, check)
+                check()
+                return result
+            if arguments[0] == "repair":  # it saves copies of damaged packs in the cache directory
+                return run(self.cache, self._cache_allowance.check)
+            if stdout != subprocess.PIPE:  # it could not be repeated without the cache
+                return run(None, lambda: None)
+            return self._cache_allowance.run(run)
+        except read_limits.TooLargeError as error:
+            raise ResticError(f"{title} {error}") from None
+        except subprocess.TimeoutExpired as expired:
+            hint = restic_output.last_lines((expired.stderr or b"").decode(errors="replace"))
+            hint = hint.replace(self.access.location, str(self.access)) or "check the URL and the network"
+            raise _TimeoutError(f"{title} timed out; {hint}") from None
 
     def _check_space(self, written: Sequence[Path]) -> None:
         if self._reserve:
             self._reserve.check(written)
-
-    def _communicate(self, process: subprocesses.Process, written: Sequence[Path]) -> tuple[bytes, bytes]:
-        """Returns restic's output and errors. Raises TimeoutExpired after PROGRESS_SECONDS."""
-        if not (self._reserve and written):
-            return process.communicate(timeout=PROGRESS_SECONDS)
-        try:
-            for _ in range(int(PROGRESS_SECONDS / SPACE_CHECK_SECONDS)):
-                with suppress(subprocess.TimeoutExpired):
-                    return process.communicate(timeout=SPACE_CHECK_SECONDS)
-                self._check_space(written)
-            return process.communicate(timeout=0)
-        except (NoSpaceError, OSError):
-            process.kill()
-            process.communicate()  # the pipes close with the last confined process, so nothing writes afterwards
-            raise
 
 
 def _is_repository(directory: Path) -> bool:

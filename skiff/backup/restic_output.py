@@ -13,6 +13,8 @@ PARTLY_RESTORED = r"Fatal: There were (\d+) errors"
 NO_CONFIG = "unable to open config file"
 #: A line of restic 0.18, which retries for 15 minutes also if the credentials are wrong or the bucket is missing.
 CONFIG_RETRY = r"Stat\(<config/>\) returned error, retrying after \S+: (.*)\n"
+#: From the Go runtime, before its stack traces.
+OUT_OF_MEMORY = rb"(?m)^(fatal error: .*(out of memory|cannot allocate memory)|runtime/cgo: pthread_create failed)"
 #: Linux allows 2 MiB by default.
 MAX_ARGUMENT_BYTES = 1 << 20
 

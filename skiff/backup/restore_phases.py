@@ -131,7 +131,8 @@ def _open(context: RestoreContext, manifest: Manifest, node: str) -> Restic:
     access = context.backups.access(manifest, node)
     # A node's own volumes may have taken the reserve before, and must be able to come back.
     reserve = DiskReserve() if context.other_worker else None
-    return Restic(access, context.layout.restore_staging / f"cache-{access.digest}", context.report, reserve=reserve)
+    cache = context.layout.restore_staging / f"cache-{access.digest}"
+    return Restic(access, cache, context.report, reserve=reserve, is_own=not context.other_worker)
 
 
 def _fetch(context: RestoreContext) -> None:

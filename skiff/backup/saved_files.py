@@ -15,7 +15,7 @@ from typing import IO
 import msgspec
 from msgspec.structs import replace
 
-from skiff.backup import pipes
+from skiff.backup import pipes, read_limits
 from skiff.backup.capture import scan
 from skiff.backup.capture.changes import FILES, PATHS
 from skiff.backup.catalog import VolumeBackup
@@ -91,15 +91,18 @@ class SavedFiles:
     def _list_layer(self, directory: str, recursive: bool, is_captured: bool) -> dict[str, SavedFile]:
         snapshot, root = self._layers[is_captured]
         found, memory, decoder = {}, 0, msgspec.json.Decoder(SavedFile)
+        limit = min(MAX_LISTING_BYTES, read_limits.process_bytes())
         flags = ["--json", *(["--recursive"] if recursive else [])]
         with self._stream("ls", *flags, snapshot, f"/{root}/{directory}".rstrip("/")) as stream:
-            has_snapshot, has_root = bool(stream.readline()), False
-            for line in stream:
+            lines = read_limits.lines(stream)
+            has_snapshot, has_root = bool(next(lines, None)), False
+            for line in lines:
                 try:
                     entry = decoder.decode(line)
                 except msgspec.DecodeError as error:
                     raise ResticError(f"snapshot {snapshot[:8]} cannot be listed: {error}") from error
-                if (memory := memory + ENTRY_BYTES + len(entry.path)) > MAX_LISTING_BYTES:
+                memory += ENTRY_BYTES + read_limits.text_bytes(entry.path + entry.type)
+                if memory > limit:
                     raise CommandError("it has too many files; choose a subdirectory")
                 has_root |= (entry.path, entry.type) == (f"/{root}", "dir")
                 path = entry.path.removeprefix(f"/{root}/")
@@ -118,10 +121,13 @@ class SavedFiles:
             return None
         with self._stream("dump", self._changes, f"/{PATHS}") as stream:
             # The limits of a restore; see `changes.merge`.
-            content, max_paths = stream.read(scan.MAX_MEMORY_BYTES), scan.MAX_MEMORY_BYTES // scan.ENTRY_BYTES
-            if len(content) == scan.MAX_MEMORY_BYTES or content.count(b"\0") > max_paths:
+            max_paths = min(scan.MAX_MEMORY_BYTES // scan.ENTRY_BYTES, read_limits.process_bytes() // ENTRY_BYTES)
+            # It is held as bytes and as paths, which may take four bytes for each character.
+            max_bytes = min(scan.MAX_MEMORY_BYTES, read_limits.process_bytes() // 5)
+            content = stream.read(max_bytes)
+            if len(content) == max_bytes or content.count(b"\0") > max_paths:
                 raise CommandError("the captured changes list too many files")
-        return set(os.fsdecode(content).split("\0"))
+        return set(map(os.fsdecode, content.split(b"\0")))
 
     def read_file(self, path: str, entry: SavedFile) -> Iterator[bytes]:
         """Yields the content of a regular file that `find` has returned. restic compares its checksums."""

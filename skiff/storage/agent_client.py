@@ -21,7 +21,7 @@ from skiff.errors import CommandError
 from skiff.node.config.component_processes import storage_agent_command
 from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
-from skiff.storage import protocol
+from skiff.storage import decoded_size, protocol
 from skiff.storage.agent.connection import printable
 from skiff.storage.protocol import Call, Data, Message, Progress, Result, StorageRequest
 
@@ -30,6 +30,8 @@ CONNECT_SECONDS = 20.0
 EXIT_SECONDS = 30.0
 #: Progress is dropped beyond this many lines at once, and one a second.
 PROGRESS_BURST = 1000
+#: After a message that advances nothing, so that a flood of them leaves the event loop to the other nodes.
+PAUSE_SECONDS = 0.001
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -71,11 +73,11 @@ class Agent:
     async def call(self, method: Callable[Concatenate[Any, P], T], *arguments: P.args, **_: P.kwargs) -> T:
         """Calls a method of a class in `skiff.storage.agent`, with positional arguments."""
         encoded = [msgspec.Raw(msgspec.msgpack.encode(argument)) for argument in arguments]
-        wire_name, timeout = protocol.METHODS[method]
+        wire_name, timeout, limit = protocol.METHODS[method]
         await self.send(Call(wire_name, encoded))
         try:
             async with asyncio.timeout(timeout):
-                message = await self._receive_result()
+                message = await self._receive_result(limit)
         except TimeoutError as error:
             raise _unreachable(self.node, error) from error
         if message.error == protocol.UNKNOWN_METHOD.format(wire_name):
@@ -83,6 +85,8 @@ class Agent:
         if message.error:
             raise AgentError(f"node {self.node}: {printable(message.error)}")
         try:
+            if not decoded_size.fits(message.value, limit.decoded):
+                raise _too_large(self.node)
             return msgspec.msgpack.decode(
                 message.value, type=typing.get_type_hints(method, include_extras=True)["return"]
             )
@@ -103,28 +107,36 @@ class Agent:
             self._next_report += 1
             self._report(f"node {self.node}: {printable(text)}")
 
-    async def _receive_result(self) -> Result:
-        while not isinstance(message := await self._receive(), Result):
+    async def _receive_result(self, limit: protocol.Limit) -> Result:
+        while not isinstance(message := await self._receive(limit), Result):
             if isinstance(message, Data) and self.peer is not None:
                 self.relayed_bytes += len(message.content)
                 await self.peer.send(message)
             elif isinstance(message, StorageRequest) and self.peer and not isinstance(self.peer, Agent):
                 await self.peer.send(message)
-            elif isinstance(message, Progress) and message.text:
-                self._show(message.text)
+            else:
+                if isinstance(message, Progress) and message.text:
+                    self._show(message.text)
+                await asyncio.sleep(PAUSE_SECONDS)
         return message
 
-    async def _receive(self) -> Message:
+    async def _receive(self, limit: protocol.Limit) -> Message:
         try:
-            while (message := protocol.take_message(self._received)) is None:
+            while (message := protocol.take_message(self._received, limit)) is None:
                 async with asyncio.timeout(protocol.TIMEOUT_SECONDS):
                     data = await self._stream.read()
                 if not data:
                     raise ConnectionError("the connection was closed")
                 self._received += data
+        except protocol.TooLargeError as error:
+            raise _too_large(self.node) from error
         except OSError as error:
             raise _unreachable(self.node, error) from error
         return message
+
+
+def _too_large(node: str) -> AgentError:
+    return AgentError(f"node {node} has sent a message that would take too much memory; check who controls that node")
 
 
 def _unreachable(node: str, error: Exception) -> AgentError:

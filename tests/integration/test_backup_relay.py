@@ -157,10 +157,15 @@ def test_a_directory_is_neither_left_by_a_link_nor_filled(
         backend.create("data", name, b"marker")
     with pytest.raises(OSError):
         backend.read("index", name, 0, 0)
+    (storage / "index" / name).unlink()
     assert os.listdir(tmp_path / "source") == ["volume"]
-    monkeypatch.setattr("os.fstatvfs", lambda _: Mock(f_blocks=1000, f_bavail=49, f_frsize=4096))
-    with pytest.raises(OSError, match="to spare"):
-        backend.create("snapshots", name, b"marker")
+    restic = open_restic(storage)
+    with open_gateway(restic, TAG) as gateway:
+        content = RepositoryKey(restic.key()).encrypt(b"{}", os.urandom(16))
+        monkeypatch.setattr(
+            "os.statvfs", lambda _: Mock(f_blocks=1000, f_bavail=49, f_frsize=4096, f_files=0, f_favail=0)
+        )
+        assert (post(gateway, "locks", content), "to spare" in gateway.error) == (500, True)
 
 
 def test_storage_that_forbids_deletion_fails_an_expiry_in_one_line(append_only: str, tmp_path: Path) -> None:

@@ -44,6 +44,8 @@ class Confinement:
     hostname: str = "localhost"
     #: The program's PID in its namespace. The PIDs between 1 and this one are unused.
     pid: int = 2
+    #: If not 0, allocations beyond it fail (RLIMIT_DATA), and the OOM killer takes the program before any other.
+    max_memory_bytes: int = 0
 
 
 def start(command: Sequence[str], confinement: Confinement, **options: Any) -> subprocesses.Process:

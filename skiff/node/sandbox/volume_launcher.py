@@ -9,6 +9,7 @@ import ctypes
 import errno
 import json
 import os
+import resource
 import signal
 import socket
 import sys
@@ -89,6 +90,11 @@ def _start_program(spec: dict[str, Any], executable: str, argv: Sequence[str]) -
     """Runs in init. Raises OSError."""
     os.setsid()  # a signal to the process group would reach the caller, also across PID namespaces
     socket.sethostname(spec["hostname"])
+    if limit := spec.get("max_memory_bytes"):
+        inherited = resource.getrlimit(resource.RLIMIT_DATA)[0]
+        if inherited == resource.RLIM_INFINITY or inherited > limit:
+            resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+        Path("/proc/self/oom_score_adj").write_text("1000")
     _enter_root_filesystem(spec, executable)
     for _ in range(2, spec["pid"]):
         if os.fork() == 0:

@@ -38,7 +38,7 @@ from skiff.node.config.settings import Layout
 from skiff.storage.agent import relay_server
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent.volumes import Session
-from skiff.storage.protocol import rpc
+from skiff.storage.protocol import PART_RESULT, rpc
 
 MAX_MESSAGES = 20
 SHORT_CALL_SECONDS = 120.0
@@ -76,7 +76,7 @@ class NodeBackups:
         proof = b"" if config.role == "worker" else control_plane_proof(layout, config.node_name, challenge)
         return Identity(proof, stored is not None and stored.is_own, has_relay=True)
 
-    @rpc("NodeBackups.write_part", timeout=None)
+    @rpc("NodeBackups.write_part", timeout=None, limit=PART_RESULT)
     def write_part(self, access: RepositoryAccess, is_relayed: bool, request: PartRequest) -> Outcome:
         """Backs up this node. If `is_relayed`, the location in `access` only identifies the repository."""
         layout, report = self._session.layout, self._session.connection.report
@@ -127,7 +127,9 @@ class NodeBackups:
             if is_relayed:
                 access = replace(access, location=cleanup.enter_context(relay_server.serve(connection)))
                 environment = storage_variables.unattended_environment(environment)
-            yield Restic(access, cache, connection.report, may_rebuild_index=False, environment=environment)
+            yield Restic(
+                access, cache, connection.report, may_rebuild_index=False, environment=environment, is_own=True
+            )
 
     @rpc("NodeBackups.store_schedule", timeout=SHORT_CALL_SECONDS)
     def store_schedule(self, name: str, entry: StoredSchedule) -> None:
@@ -159,7 +161,7 @@ class NodeBackups:
             worker_passwords.check_owner(schedule.access.password, config.role, config.node_name)
             legacy_schedule.save(layout, schedule)
 
-    @rpc("NodeBackups.back_up", timeout=None)
+    @rpc("NodeBackups.back_up", timeout=None, limit=PART_RESULT)
     def back_up_legacy(self, good_times: dict[str, float]) -> Outcome:
         """Backs up this node with its stored credentials. Only earlier versions rotate backups, by `good_times`."""
         layout = self._session.layout

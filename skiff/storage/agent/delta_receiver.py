@@ -45,7 +45,7 @@ from skiff.storage.agent.delta_messages import (
 from skiff.storage.agent.file_list import MAX_FILES
 from skiff.storage.agent.pending_update import PendingUpdate
 from skiff.storage.agent.receiver import Receiver
-from skiff.storage.protocol import Data, rpc
+from skiff.storage.protocol import LARGE_RESULT, Data, rpc
 
 #: With the longest paths, these still fit into a message.
 LISTING_ENTRIES = 8000
@@ -82,13 +82,13 @@ class DeltaReceiver(Receiver):
         self._summaries[volume] = Summary.of(update.list_tree())
         return Base(self._summaries[volume], boot_id(), update.allocated_bytes + disk_usage(data)[0])
 
-    @rpc("DeltaReceiver.list_base")
+    @rpc("DeltaReceiver.list_base", limit=LARGE_RESULT)
     def list_base(self, volume: str) -> bytes | None:
         """Returns the next `Listing` of the base, or None after the last."""
         files = list(islice(self._listings[volume], LISTING_ENTRIES))
         return encode(Listing(files)) if files else None
 
-    @rpc("DeltaReceiver.compare", timeout=None)
+    @rpc("DeltaReceiver.compare", timeout=None, limit=LARGE_RESULT)
     def compare(self, volume: str, batch: bytes) -> bytes:
         """Takes a `Batch`, and returns its `Digests`."""
         self._batch = decode(batch, Batch)

@@ -28,7 +28,7 @@ from skiff.storage.agent.delta_messages import (
 from skiff.storage.agent.delta_sources import StagedBlocks, TreeSource
 from skiff.storage.agent.outgoing_delta import OutgoingDelta
 from skiff.storage.agent.sender import SENT, Sender
-from skiff.storage.protocol import Data, rpc
+from skiff.storage.protocol import LARGE_RESULT, Data, rpc
 
 #: In a volume's directory of copies: its `SentRecord`.
 SENT_RECORD = "sent-record"
@@ -100,13 +100,13 @@ class DeltaSender(Sender):
                 )
         return {name: self._plan(name, staged, True) for name, staged in group.items()}
 
-    @rpc("DeltaSender.next_batch")
+    @rpc("DeltaSender.next_batch", limit=LARGE_RESULT)
     def next_batch(self, name: str, incomplete: set[int]) -> bytes | None:
         """Takes the result of `DeltaReceiver.accept`. Returns the round's next `Batch`, or None after the last."""
         batch = self._deltas[name].next_batch(incomplete)
         return encode(batch) if batch else None
 
-    @rpc("DeltaSender.send_blocks", timeout=None)
+    @rpc("DeltaSender.send_blocks", timeout=None, limit=LARGE_RESULT)
     def send_blocks(self, name: str, digests: bytes) -> bytes:
         """Takes the batch's `Digests`, sends its stream, and returns what is `Written`."""
         connection = self._session.connection

@@ -30,7 +30,7 @@ from skiff.storage.agent import attribute_list, file_list, rsync
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.volumes import Session
-from skiff.storage.protocol import rpc
+from skiff.storage.protocol import LARGE_RESULT, rpc
 
 #: In the work directory, where the new copy has the volume's name: what rsync writes, and the input of `merge`.
 RECEIVED, CHANGES = "received", "changes"
@@ -103,7 +103,7 @@ class Receiver:
         more = f" and {len(gaps) - 1} more" if len(gaps) > 1 else ""
         return printable(gaps[min(gaps)] + more) if gaps else ""
 
-    @rpc("Receiver.finish_round")
+    @rpc("Receiver.finish_round", limit=LARGE_RESULT)
     def finish_round(self, volume: str, planned: Round) -> set[int]:
         """Applies a round. Returns the indexes of the listed files that the copy lacks, or has in another version."""
         work = self._session.lock(volume).work

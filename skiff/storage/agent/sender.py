@@ -30,7 +30,7 @@ from skiff.node.host import storage_checks
 from skiff.storage.agent import attribute_list, file_list, rsync
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.volumes import Session
-from skiff.storage.protocol import rpc
+from skiff.storage.protocol import LARGE_RESULT, rpc
 
 #: In a volume's directory of copies: the `_Sent` of its last transfer.
 SENT = "sent"
@@ -117,13 +117,13 @@ class Sender:
                 copied = {os.fsdecode(path): entry for path, entry in sent.entries.items()}
         self._volumes[volume] = _Outgoing(copies, root, copied, has_files)
 
-    @rpc("Sender.plan_round")
+    @rpc("Sender.plan_round", limit=LARGE_RESULT)
     def plan_round(self, is_stopped: bool) -> dict[str, Round]:
         """Plans a round that reads the volumes themselves."""
         self._scan()
         return {name: volume.plan(volume.root, is_stopped) for name, volume in self._volumes.items()}
 
-    @rpc("Sender.plan_capture")
+    @rpc("Sender.plan_capture", limit=LARGE_RESULT)
     def plan_capture(self, claims: list[str]) -> dict[str, Round]:
         """Plans the last round while the pods run. If anything has changed, takes a snapshot or pauses them."""
         self._scan()
@@ -149,7 +149,7 @@ class Sender:
             volume.plan(tree, True)
         return {name: volume.round for name, volume in self._volumes.items()}
 
-    @rpc("Sender.list_attributes")
+    @rpc("Sender.list_attributes", limit=LARGE_RESULT)
     def list_attributes(self, name: str) -> bytes | None:
         """Returns the `attribute_list` of what `send` or `send_extracted` will send; None if that is too large."""
         return attribute_list.encode(*self._selection(name))

@@ -28,8 +28,6 @@ from skiff.errors import CommandError
 from skiff.storage.protocol import MAX_FILE_BYTES, REST_V2
 from skiff.storage.relay import rclone_remotes
 
-#: A node must leave room for the others, for a prune, and for a datastore on the same disk.
-MIN_FREE_FRACTION, MAX_RESERVED_BYTES = 0.05, 2 << 30
 REQUEST_SECONDS = 600.0
 POLL_SECONDS = 0.05
 _NAME = re.compile("[0-9a-f]{64}")
@@ -99,10 +97,6 @@ class DirectoryBackend:
         with self._open(kind, name, create=True) as parent:
             if os.access(name, os.F_OK, dir_fd=parent):
                 raise FileExistsError("it exists")
-            disk = os.fstatvfs(parent)
-            reserved = min(MIN_FREE_FRACTION * disk.f_blocks * disk.f_frsize, MAX_RESERVED_BYTES)
-            if disk.f_blocks and disk.f_bavail * disk.f_frsize < reserved + len(content):
-                raise OSError(errno.ENOSPC, f"the repository's disk has less than {reserved / 1e6:.0f} MB to spare")
             try:
                 with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=parent), "wb") as file:
                     file.write(content)

@@ -4,6 +4,7 @@ A node knows its repository's key, so forbidding deletion is not enough. It may 
 second version of a blob that the repository has.
 """
 
+import errno
 import hashlib
 import json
 import os
@@ -14,12 +15,14 @@ import threading
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from http import HTTPStatus
 from typing import NamedTuple
 
 from component_base import subprocesses
+from skiff.backup import read_limits
 from skiff.backup.catalog import MAX_SNAPSHOTS
+from skiff.backup.disk_allowance import NodeDisks, UploadAllowance
 from skiff.backup.restic import Restic
 from skiff.backup.restic_locks import LockOwner
 from skiff.storage.protocol import StorageRequest
@@ -35,6 +38,13 @@ MAX_LOCK_BYTES = 4096
 #: In one backup. The control plane has to read them all.
 MAX_LOCKS = 100
 MAX_TOTAL_SNAPSHOT_BYTES = 8 << 20
+#: What restic and the gateway need in memory for each blob and file of a repository. With more of them than fit into
+#: `read_limits.process_bytes`, a worker would make its earlier backups unreadable.
+BLOB_BYTES, FILE_BYTES = 200, 2000
+#: A header takes 15 times its size until it is in the index. So all nodes take turns with those beyond this size.
+LARGE_HEADER_BYTES = 1 << 20
+_large_header = threading.Lock()
+_BUCKETS = 256
 
 
 class _Lock(NamedTuple):
@@ -45,20 +55,59 @@ class _Lock(NamedTuple):
     lifetime: ExitStack
 
 
+class _BlobSet:
+    """The lines of `restic list blobs`, in eight bytes each.
+
+    Python's hash has a random key, so a tenant cannot plant a collision.
+    """
+
+    def __init__(self, lines: Iterable[str]) -> None:
+        self._buckets = [array("q") for _ in range(_BUCKETS)]  # sorting all at once would take six times as much
+        for line in lines:
+            value = hash(line.strip())
+            self._buckets[value % _BUCKETS].append(value)
+        for index, bucket in enumerate(self._buckets):
+            self._buckets[index] = array("q", sorted(bucket))
+
+    def __len__(self) -> int:
+        return sum(map(len, self._buckets))
+
+    def __contains__(self, blob: Blob) -> bool:
+        value = hash(f"{blob.type} {blob.id}")
+        bucket = self._buckets[value % _BUCKETS]
+        position = bisect_left(bucket, value)
+        return position < len(bucket) and bucket[position] == value
+
+
 class Gateway:
     """Serves one backup of one node. Its methods block, and may run in several threads.
 
     `blobs` has the lines of `restic list blobs`. Each new snapshot must have `tag`; without one, nothing may be added.
+    A repository in a directory has an `allowance`. One that `is_limited` must stay small enough for this node to read.
     """
 
     def __init__(
-        self, backend: Backend, key: RepositoryKey, blobs: Iterable[str], tag: str, lock_owner: LockOwner
+        self,
+        backend: Backend,
+        key: RepositoryKey,
+        blobs: Iterable[str],
+        tag: str,
+        lock_owner: LockOwner,
+        allowance: UploadAllowance | None = None,
+        is_limited: bool = False,
     ) -> None:
         self._backend = backend
         self._lock_owner = lock_owner
         self._key = key
-        # Eight bytes for each of millions. Python's hash has a random key, so a tenant cannot plant a collision.
-        self._known_blobs = array("q", sorted(hash(line.strip()) for line in blobs))
+        self._known_blobs = _BlobSet(blobs)
+        self._allowance = allowance
+        self._count_mutex = threading.Lock()
+        #: How many more the repository may get.
+        self._blobs_left = self._files_left = float("inf")
+        if is_limited:
+            files = sum(len(backend.list(kind)) for kind in ("data", "index", "snapshots"))
+            self._files_left = read_limits.process_bytes() // FILE_BYTES - files
+            self._blobs_left = read_limits.process_bytes() // BLOB_BYTES - len(self._known_blobs)
         self._tag = tag
         self._mutex = threading.Lock()
         self._unindexed: dict[str, list[Blob]] = {}
@@ -68,6 +117,8 @@ class Gateway:
         self._snapshot_bytes = 0
         #: Why the last upload was denied or failed. restic would only show the status code.
         self.error = ""
+        #: Whether that was for lack of room, so that the backup cannot succeed.
+        self.is_full = False
 
     def handle(self, request: StorageRequest, body: bytes) -> tuple[int, bytes]:
         """Returns the status and body of the response. For HEAD, the body is the file's size in decimal."""
@@ -102,7 +153,10 @@ class Gateway:
         except OSError as error:
             if isinstance(error, FileNotFoundError) and request.method != "POST":
                 return HTTPStatus.NOT_FOUND, b""
-            self.error = f"the storage has failed: {error}"
+            if error.errno in (errno.ENOSPC, errno.EDQUOT):
+                self.error, self.is_full = f"its backup was stopped: {error.strerror}", True
+            elif not self.is_full:
+                self.error = f"the storage has failed: {error}"
             return HTTPStatus.INTERNAL_SERVER_ERROR, b""
         return HTTPStatus.OK, b""
 
@@ -127,13 +181,15 @@ class Gateway:
         if name in {"data": self._packs, "snapshots": self._snapshots, "locks": self._locks}.get(kind, ()):
             return  # on a slow link, restic gives up waiting and sends a file again
         if kind == "data":
-            self._add_pack(name, content)
+            is_large = restic_format.header_size(content) > LARGE_HEADER_BYTES
+            with _large_header if is_large else nullcontext():
+                self._add_pack(name, content)
         elif kind == "index":  # restic does not read its own index files back by name
             self._write_index()
         elif kind == "snapshots" and len(self._snapshots) < MAX_SNAPSHOTS:
             self._check_snapshot(content)
             self._write_index()
-            self._backend.create(kind, name, content)
+            self._create(kind, name, content)
             self._snapshots.add(name)
         elif kind == "locks" and len(self._locks) < MAX_LOCKS and len(content) < MAX_LOCK_BYTES:
             _decompress(self._key.decrypt(content))
@@ -154,11 +210,9 @@ class Gateway:
     def _add_pack(self, name: str, content: bytes) -> None:
         blobs = restic_format.pack_blobs(self._key, content)
         for blob in blobs:
-            wanted = hash(f"{blob.type} {blob.id}")
-            position = bisect_left(self._known_blobs, wanted)
-            if position < len(self._known_blobs) and self._known_blobs[position] == wanted:
+            if blob in self._known_blobs:
                 raise ValueError(f"the repository already has blob {blob.id[:8]}")
-        self._backend.create("data", name, content)
+        self._create("data", name, content, len(blobs))
         with self._mutex:
             self._packs.add(name)
             self._unindexed[name] = blobs
@@ -176,8 +230,21 @@ class Gateway:
         """Encrypts and adds a file of the gateway's own. Returns its name."""
         content = self._key.encrypt(plaintext, os.urandom(restic_format.NONCE_BYTES))
         name = hashlib.sha256(content).hexdigest()
-        self._backend.create(kind, name, content)
+        self._create(kind, name, content)
         return name
+
+    def _create(self, kind: str, name: str, content: bytes, blobs: int = 0) -> None:
+        """Adds a file if there is room for it. Raises OSError, with ENOSPC if there is none."""
+        is_bookkeeping = kind in ("index", "locks")
+        with self._count_mutex:
+            if not is_bookkeeping and (self._files_left < 1 or self._blobs_left < blobs):
+                reason = "its repository has more files or blobs than the control-plane node has memory for"
+                raise OSError(errno.ENOSPC, f"{reason}; delete some backups, or exclude data")
+            self._blobs_left -= blobs
+            if kind != "locks":
+                self._files_left -= 1
+        with self._allowance.take(len(content), is_bookkeeping) if self._allowance else nullcontext():
+            self._backend.create(kind, name, content)
 
     def _check_snapshot(self, content: bytes) -> None:
         """With the tag of this backup, a snapshot cannot pass for one from before there were manifests."""
@@ -214,7 +281,11 @@ def open_gateway(restic: Restic, tag: str) -> Iterator[Gateway]:
     with backends.connect(restic.access) as backend:
         if tag and backend.list("locks"):
             restic.remove_stale_locks()
-        gateway = Gateway(backend, RepositoryKey(restic.key()), restic.blobs() if tag else (), tag, restic.lock_owner)
+        allowance = None
+        if tag and (directory := restic.access.directory()):
+            allowance = UploadAllowance(restic.disks or NodeDisks(), directory, restic.is_untrusted)
+        key, blobs = RepositoryKey(restic.key()), restic.blobs() if tag else ()
+        gateway = Gateway(backend, key, blobs, tag, restic.lock_owner, allowance, bool(tag) and restic.is_untrusted)
         try:
             yield gateway
         finally:

@@ -46,7 +46,7 @@ class _Snapshot(msgspec.Struct):
     summary: _Summary | None = None
 
 
-class Blob(msgspec.Struct, frozen=True, omit_defaults=True):
+class Blob(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """An entry of a pack's header, with the field names of an index file. Sizes are in bytes."""
 
     id: str
@@ -68,7 +68,7 @@ class RepositoryKey:
     def encrypt(self, plaintext: bytes, nonce: bytes) -> bytes:
         """`nonce` must be NONCE_BYTES random bytes."""
         ciphertext = Cipher(self._cipher, modes.CTR(nonce)).encryptor().update(plaintext)
-        return nonce + ciphertext + Poly1305.generate_tag(self._one_time_key(nonce), ciphertext)
+        return b"".join((nonce, ciphertext, Poly1305.generate_tag(self._one_time_key(nonce), ciphertext)))
 
     def decrypt(self, sealed: bytes) -> bytes:
         nonce, ciphertext, mac = sealed[:NONCE_BYTES], sealed[NONCE_BYTES:-MAC_BYTES], sealed[-MAC_BYTES:]
@@ -84,9 +84,14 @@ class RepositoryKey:
         return self._mac_key + Cipher(self._mac_cipher, modes.ECB()).encryptor().update(nonce)
 
 
+def header_size(pack: bytes) -> int:
+    """Returns the bytes in a pack file's header, as the file claims."""
+    return int.from_bytes(pack[-4:], "little")
+
+
 def pack_blobs(key: RepositoryKey, pack: bytes) -> list[Blob]:
     """Returns the blobs that a pack file's header lists. They must fill the file exactly."""
-    header_bytes = int.from_bytes(pack[-4:], "little")
+    header_bytes = header_size(pack)
     end = len(pack) - 4 - header_bytes
     if end < 0 or header_bytes > MAX_HEADER_BYTES:
         raise ValueError("its header is too large")

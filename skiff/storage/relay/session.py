@@ -1,6 +1,7 @@
 """Serves a node's requests to its repository during a call of its agent."""
 
 import asyncio
+import io
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, suppress
@@ -14,7 +15,7 @@ from skiff.storage.relay.gateway import Gateway, open_gateway
 
 #: Each holds a pack file of about 16 MB in memory.
 CONCURRENT_REQUESTS = 3
-#: A larger upload is handled alone.
+#: A request that may hold more than this is handled alone.
 LARGE_BYTES = 32 << 20
 
 
@@ -49,21 +50,24 @@ class _Requests:
         self._agent = agent
         self._gateway = gateway
         self._threads = threads
-        self._body = bytearray()
+        self._body = io.BytesIO()
         self._send_lock = asyncio.Lock()
         self.running: set[asyncio.Task[None]] = set()
 
     async def send(self, message: Message) -> None:
         """Takes a message of the node. Waits while the storage is busy, and so slows the node down."""
+        if self._gateway.is_full:  # restic would retry for up to 15 minutes, for each volume
+            raise AgentError(f"node {self._agent.node}: {self._gateway.error}")
         if isinstance(message, Data):
-            self._body += message.content
-            if len(self._body) > protocol.MAX_FILE_BYTES:
+            if self._body.tell() + len(message.content) > protocol.MAX_FILE_BYTES:
                 raise AgentError(f"node {self._agent.node} has sent too large a file")
+            self._body.write(message.content)
         elif isinstance(message, StorageRequest):
-            body = bytes(self._body)
-            self._body.clear()
+            body = self._body.getvalue()  # without a copy
+            self._body = io.BytesIO()
+            is_large = len(body) >= LARGE_BYTES or _may_read_much(message)
             self.running.add(spawn(self._respond(message, body), "storage request"))
-            while len(self.running) >= (CONCURRENT_REQUESTS if len(body) < LARGE_BYTES else 1):
+            while len(self.running) >= (1 if is_large else CONCURRENT_REQUESTS):
                 _, self.running = await asyncio.wait(self.running, return_when=asyncio.FIRST_COMPLETED)
 
     async def _respond(self, request: StorageRequest, body: bytes) -> None:
@@ -74,3 +78,12 @@ class _Requests:
                 for start in range(0, len(content), protocol.CHUNK_BYTES):
                     await self._agent.send(Data(content[start : start + protocol.CHUNK_BYTES]))
                 await self._agent.send(StorageResponse(request.id, int(status)))
+
+
+def _may_read_much(request: StorageRequest) -> bool:
+    """Without a length, it reads a whole file or a listing. The relay keeps only locks and snapshot files small."""
+    if request.method != "GET" or request.path.startswith("/locks/"):
+        return False
+    if request.path.startswith("/snapshots/") and request.path != "/snapshots/":
+        return False
+    return not 0 < request.length < LARGE_BYTES

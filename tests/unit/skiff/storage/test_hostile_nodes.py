@@ -99,3 +99,13 @@ def test_a_forged_real_path_does_not_get_into_the_schedule(site: FakeNode, real_
     site.overrides["w", NodeBackups.resolve_host_path] = AsyncMock(side_effect=found)
     assert "w:/srv/" in site.skiff("backup schedule set --include-path=w:/srv/a --include-path=w:/srv/b", 1)
     assert site.back_up() == []
+
+
+def test_a_report_of_more_snapshots_than_the_relay_admits_fails_only_that_part(site: FakeNode) -> None:
+    def multiply(part: NodeBackup) -> NodeBackup:
+        volumes = {f"pvc-{number}": "far/db" for number in range(catalog.MAX_SNAPSHOTS + 1)}
+        return replace(part, volumes=volumes, stored=dict.fromkeys(volumes, part.volume("pvc-4")))
+
+    forge_report(site, multiply)
+    assert "node w: it reports more than 5000 snapshots" in site.back_up()
+    assert [node.name for node in site.backups[0].nodes if node.snapshot] == ["a"]

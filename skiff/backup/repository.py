@@ -15,6 +15,7 @@ from contracts.backup_manifests import Manifest
 from skiff.backup import catalog, copy_choice, manifests, worker_passwords
 from skiff.backup.copy_choice import Candidate
 from skiff.backup.disk_allowance import NodeDisks
+from skiff.backup.readers import Registration
 from skiff.backup.records import Catalog, Record
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.errors import CommandError
@@ -94,6 +95,14 @@ class Repository:
             return [manifests.from_tags(part, self.owner, self.location) for part in parts]
         return [*self.catalog.legacy("", self.listing), *self.catalog.manifests()]
 
+    def has(self, manifest: Manifest) -> bool:
+        """Lists the repository anew, and returns whether it still has a backup. Leaves `catalog` as it is."""
+        if manifest.is_legacy:
+            [node] = manifest.nodes
+            return any(snapshot["id"] == node.snapshot for snapshot in self.restic(node.repository).snapshots())
+        current = Catalog.parse(self.location, self.restic().snapshots())
+        return any(other.id == manifest.id for other in current.manifests())
+
     def describe_unreadable(self) -> list[str]:
         return [f"snapshot {name} is unreadable; it may belong to a newer backup" for name in self.catalog.unreadable]
 
@@ -145,6 +154,8 @@ class Backups:
         self.problems: list[str] = []
         self._report = report
         self.known = known
+        #: Set while this node's API can record which of them are in use.
+        self.registration: Registration | None = None
         self._manifests: list[Manifest] | None = None
         self._errors: dict[str, CommandError] = {}
         self._has_read_workers = False
@@ -191,8 +202,23 @@ class Backups:
         is_known = any(manifest.id.startswith(prefix) for manifest in self.list())
         return copy_choice.find_backup(self.list(with_workers=not is_known), prefix)
 
+    def register(self, manifest: Manifest) -> None:
+        """Keeps the cluster from removing a backup until `unregister`. Fails if it has been removed since `list`."""
+        is_new = self.registration is not None and self.registration.add(manifest)
+        if is_new and not self.repositories[manifest.repository].has(manifest):
+            raise CommandError(
+                f"backup {manifest.short_id} has just been removed; `skiff backup list` shows the others"
+            )
+
+    def unregister(self) -> None:
+        """Ends the registration of all backups."""
+        if self.registration:
+            self.registration.end()
+        self.registration = None
+
     def access(self, manifest: Manifest, node: str) -> RepositoryAccess:
-        """Returns the repository that has a node's part of a backup."""
+        """Returns the repository that has a node's part of a backup, after `register`. All reads begin here."""
+        self.register(manifest)
         return self.repositories[manifest.repository].access(manifest.node(node).repository)
 
     def missed(self, cluster_id: str) -> dict[str, str]:

@@ -1,6 +1,8 @@
 """The control plane's changes to a repository: it checks the nodes' uploads, writes the manifests, and prunes."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+import dataclasses
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -11,8 +13,9 @@ from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import UNCHECKED, Manifest
 from contracts.storage_operations import ScheduleSpec
 from kinds.parts import ages
-from skiff.backup import catalog, records, repository_check, retention
+from skiff.backup import catalog, readers, records, repository_check, retention
 from skiff.backup.catalog import NodeBackup
+from skiff.backup.readers import Reader
 from skiff.backup.records import Record, RepositoryState
 from skiff.backup.repository import Repository, cluster_id_of, prune_lock
 from skiff.backup.restic import QUARANTINE
@@ -35,8 +38,10 @@ class Circumstances:
     running: Collection[str] = ()
     #: The nodes that are still uploading.
     busy_nodes: Collection[str] = ()
-    #: The IDs of the backups that unfinished rollbacks go to.
-    needed: Collection[str] = ()
+    #: Those that need a backup. More may register until a removal is announced.
+    readers: Sequence[Reader] = ()
+    #: See `readers.announce_removal`.
+    announce_removal: Callable[[], AbstractContextManager[Sequence[Reader]]] = lambda: nullcontext(())
     #: Why nothing may expire now.
     expiry_obstacle: str = ""
     #: See `ClockHistory.skipped_seconds`.
@@ -149,26 +154,55 @@ class RepositoryWriter:
             if may_remove := schedule.expire and self._may_expire(own, circumstances):
                 now, skipped = self._clock.now(), circumstances.skipped_seconds
                 expired = retention.expired_manifests(own, applied.policy, now, skipped)
-                expired = [other for other in expired if other.id not in circumstances.needed]
+                expired = self._without_needed(expired, circumstances.readers)
         self._write(record, {other.id for other in expired})
         if may_remove:
-            for error in self._remove(expired, manifest, circumstances):
-                command = shell_command("skiff backup schedule set", f"--name={manifest.schedule}", "--no-expire")
-                self.warnings.append(f"expired backups stay: {error}. If it forbids deletion, run `{command}`")
+            self._expire(expired, manifest, circumstances)
         return manifest
 
+    def _expire(self, expired: Sequence[Manifest], newest: Manifest, circumstances: Circumstances) -> None:
+        try:
+            with self._guard(circumstances) as current:
+                errors = self._remove(self._without_needed(expired, current.readers), newest, current)
+        except CommandError as error:
+            self.warnings.append(f"expired backups stay, since {error}")
+            return
+        for problem in errors:
+            command = shell_command("skiff backup schedule set", f"--name={newest.schedule}", "--no-expire")
+            self.warnings.append(f"expired backups stay: {problem}. If it forbids deletion, run `{command}`")
+
+    def _without_needed(self, expired: Sequence[Manifest], found: Sequence[Reader]) -> list[Manifest]:
+        """A running reader ends by itself. Any other may have been forgotten, so it causes a warning."""
+        for line in readers.describe(expired, [reader for reader in found if reader.is_active]):
+            self._report(f"the expired {line}")
+        for line in readers.describe(expired, [reader for reader in found if not reader.is_active]):
+            self.warnings.append(f"the expired {line}")
+        return [manifest for manifest in expired if not any(reader.needs(manifest) for reader in found)]
+
+    @contextmanager
+    def _guard(self, circumstances: Circumstances) -> Iterator[Circumstances]:
+        """Keeps new readers waiting, and yields the circumstances with all present ones. Each removal runs in this."""
+        # The file lock comes first, since a reader on this node may hold it while it waits for announced removals.
+        with prune_lock(self._layout, self._report, is_reader=False), circumstances.announce_removal() as found:
+            yield dataclasses.replace(circumstances, readers=found)
+
     def delete(self, doomed: Sequence[Manifest], vanished: Collection[str], circumstances: Circumstances) -> list[str]:
-        """Removes backups, and stops missing `vanished` ones. Returns the errors of what could not be removed."""
+        """Removes backups, and stops missing `vanished` ones. Returns the errors of what could not be removed.
+
+        Changes nothing if a reader needs one of them.
+        """
         if busy := set(circumstances.busy_nodes) & {node.name for manifest in doomed for node in manifest.nodes}:
             raise CommandError(f"node {min(busy)} is still being backed up; see `kubectl get clusterbackups`")
-        record, removed = self._next_record(circumstances), {*vanished, *(manifest.id for manifest in doomed)}
-        try:
-            self._write(record, removed)
-        except CommandError:  # full storage has no room for the record until then
-            last = self.repository.catalog.last(self.cluster_id).sequence
-            self._remove([manifest for manifest in doomed if manifest.sequence != last], None, circumstances)
-            self._write(record, removed)
-        return self._remove(doomed, None, circumstances) if doomed else []
+        with self._guard(circumstances) as current:
+            readers.check_unneeded(doomed, current.readers)
+            record, removed = self._next_record(current), {*vanished, *(manifest.id for manifest in doomed)}
+            try:
+                self._write(record, removed)
+            except CommandError:  # full storage has no room for the record until then
+                last = self.repository.catalog.last(self.cluster_id).sequence
+                self._remove([manifest for manifest in doomed if manifest.sequence != last], None, current)
+                self._write(record, removed)
+            return self._remove(doomed, None, current) if doomed else []
 
     def confirm_retention(self, name: str, policy: RetentionPolicy, circumstances: Circumstances) -> None:
         """Records that a schedule's next backup applies this retention without a delay."""
@@ -281,29 +315,32 @@ class RepositoryWriter:
         return not obstacle
 
     def _remove(self, doomed: Sequence[Manifest], newest: Manifest | None, circumstances: Circumstances) -> list[str]:
-        """Removes the manifests first. With `newest`, also the snapshots that no manifest has taken. Returns errors."""
+        """Removes the manifests first. With `newest`, also the snapshots that no manifest has taken. Returns errors.
+
+        The `circumstances` are those of `_guard`.
+        """
         current, identifiers = self.repository.catalog, {manifest.id for manifest in doomed}
         kept = [manifest for manifest in current.manifests() if manifest.id not in identifiers]
         spared = {*circumstances.running, *current.vanished(self.cluster_id).values()}
         if newest and self.repository.restic().has_quarantined_snapshots():  # one may be a manifest
             self.warnings.append(f"unused snapshots stay until you remove {current.location}/{QUARANTINE}/snapshots")
             newest = None
-        errors = []
-        with prune_lock(self._layout, self._report, is_reader=False):
-            for worker in _repositories([*doomed, *filter(None, [newest])]):
-                if worker in self._unchecked or worker in circumstances.busy_nodes:
-                    continue
-                try:
-                    listing = self._listing(worker)
-                    legacy = [other for other in current.legacy(worker, listing) if other.id not in identifiers]
-                    unused = _resolve(listing, records.used_snapshots(doomed, worker))
-                    unused |= records.leftovers(listing, newest, spared) if newest else set()
-                    unused -= _resolve(listing, records.used_snapshots([*kept, *legacy], worker))
-                    self._forget(worker, [*([] if worker else self._obsolete_records(identifiers)), *sorted(unused)])
-                except (CommandError, OSError) as error:
-                    errors.append(str(error))
-                    if not worker:  # the manifests may still exist
-                        return errors
+        errors, may_prune = [], self._may_prune(circumstances.readers)
+        for worker in _repositories([*doomed, *filter(None, [newest])]):
+            if worker in self._unchecked or worker in circumstances.busy_nodes:
+                continue
+            try:
+                listing = self._listing(worker)
+                legacy = [other for other in current.legacy(worker, listing) if other.id not in identifiers]
+                unused = _resolve(listing, records.used_snapshots(doomed, worker))
+                unused |= records.leftovers(listing, newest, spared) if newest else set()
+                unused -= _resolve(listing, records.used_snapshots([*kept, *legacy], worker))
+                obsolete = [] if worker else self._obsolete_records(identifiers)
+                self._forget(worker, [*obsolete, *sorted(unused)], may_prune)
+            except (CommandError, OSError) as error:
+                errors.append(str(error))
+                if not worker:  # the manifests may still exist
+                    return errors
         for manifest in doomed:
             self._report(f"removed backup {manifest.short_id}")
         return errors
@@ -317,12 +354,22 @@ class RepositoryWriter:
             if (record.manifest.id in removed if record.manifest else record.cluster_id == self.cluster_id)
         ]
 
-    def _forget(self, worker: str, snapshots: Sequence[str]) -> None:
+    def _may_prune(self, found: Sequence[Reader]) -> bool:
+        """A prune also moves the data of the remaining backups, which a running restic would then not find."""
+        current = self.repository.catalog
+        for reader in found:
+            is_here = reader.repository in ("", current.location) or any(map(reader.needs, current.manifests()))
+            if reader.is_active and is_here:
+                self._report(f"no space is freed until the next expiry or deletion, since {reader.title} is reading")
+                return False
+        return True
+
+    def _forget(self, worker: str, snapshots: Sequence[str], may_prune: bool) -> None:
         if snapshots:
             restic = self.repository.restic(worker)
             has_missing_data = repository_check.load(self._layout, restic.access).has_missing_data
             self._listings.pop(worker, None)
-            restic.forget(snapshots, prune=not has_missing_data)  # which restic refuses
+            restic.forget(snapshots, prune=may_prune and not has_missing_data)  # which restic refuses
             if not worker:
                 self.repository.snapshots()
 

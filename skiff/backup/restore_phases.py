@@ -270,6 +270,7 @@ def _choose_copies(context: RestoreContext, names: Sequence[str]) -> list[str]:
             context.undeleted = [*context.undeleted, name]
             continue
         context.chosen[name] = context.backups.find(choice.chosen.name)
+        context.backups.register(context.chosen[name])  # its download may begin in hours
         stored[name] = manifests.saved_data(choice.chosen.entries[0])
         newer += [name] if any(copy.kind == copy_choice.Kind.TRASH for copy in choice.newer) else []
     context.source = msgspec.structs.replace(context.source, stored=stored)
@@ -380,6 +381,7 @@ def _restore_other_node(context: RestoreContext) -> None:
 
 
 def _stop_node(context: RestoreContext) -> None:
+    context.backups.unregister()  # all is downloaded, and the API may stop with this node
     if node_state.has_run(context.layout) and (context.plan or context.overwritten):
         teardown.stop_node(context.layout, context.report)
 

@@ -52,13 +52,16 @@ def removal_command(namespace: str) -> str:
     return shell_command("kubectl delete resourcequota -n", namespace, ROLLBACK_QUOTA)
 
 
-def targets(quotas: Iterable[Obj]) -> set[str]:
-    """Returns the IDs of the backups that unfinished rollbacks still need: at most one for each namespace."""
-    found = set()
+def needed_backups(quotas: Iterable[Obj]) -> list[tuple[str, str]]:
+    """Returns (namespace, ID) for the backups that unfinished rollbacks need to continue, or to be undone."""
+    found = []
     for quota in quotas:
+        metadata = quota["metadata"]
+        if metadata.get("deletionTimestamp"):  # the owner has given up, and a finalizer must not overrule that
+            continue
         with suppress(CommandError):
             if progress := progress_in([SavedObject("resourcequotas", quota)]):
-                found.add(progress.target)
+                found += [(metadata["namespace"], backup) for backup in (progress.target, progress.saved) if backup]
     return found
 
 

@@ -26,7 +26,7 @@ from contracts.storage_operations import GROUP, Phase
 from contracts.volume_records import REPORTS_ANNOTATION, Hold, VolumeRecord
 from etcd_raft.entry import edit_snapshot, snapshot_items
 from kubelet.volumes.local_path_store import is_local_path_volume
-from skiff.backup import inventory, isolation
+from skiff.backup import inventory, isolation, readers
 from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import config_map
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -38,6 +38,7 @@ _TOKENS = f"/registry/secrets/kube-system/{bootstrap_tokens.PREFIX}"
 _SHARED_KEYS = f"/registry/secrets/kube-system/{shared_keys.PREFIX}"
 _NODES = "/registry/minions/"
 _VOLUMES = "/registry/persistentvolumes/"
+_BACKUP_LEASES = [f"/registry/leases/kube-system/{prefix}" for prefix in (readers.READER, readers.REMOVER)]
 _OPERATIONS = [
     f"/registry/{GROUP}/{plural}/"
     for plural in ("clusterbackups", "volumetransfers", "volumerestores", "clustermaintenances")
@@ -180,6 +181,8 @@ class _Editor:
 
     async def end_storage_operations(self) -> None:
         """Deletes the operations that were in progress, so that none runs again, and undoes their cordons."""
+        for key in self._keys(*_BACKUP_LEASES):  # nobody would renew or delete them
+            del self.values[key]
         ended = set()
         for key in self._keys(*_OPERATIONS):
             operation = await self._read(key)

@@ -22,6 +22,7 @@ from skiff.backup import (
     datastore,
     file_destination,
     file_move_journal,
+    readers,
     rehearsal,
     retention,
     suspension,
@@ -119,7 +120,7 @@ def create(file: Path | None, state_dir: Path, repository: str, password_file: P
 def list_backups(state_dir: Path, repository: str, password_file: Path | None, schedule_name: str, files: bool) -> None:
     """List the backups in the schedules' repositories, or in --repository, with the newest last.
 
-    A node that has no such schedule lists its backup files.
+    Backups that are in use are named below the table. A node that has no such schedule lists its backup files.
     """
     layout = Layout.of(state_dir)
     if files and (repository or schedule_name):
@@ -133,6 +134,10 @@ def list_backups(state_dir: Path, repository: str, password_file: Path | None, s
         return
     found = backups.list(with_workers=True)
     backup_printing.print_list(found, SystemClock().now())
+    if backups.registration:
+        with suppress(CommandError):  # the list is needed most while the API is down
+            for line in readers.describe(found, readers.call_api(layout, readers.find_all)):
+                warn(line)
     clusters = sorted({manifest.clusterId for manifest in (*found, *backups.known)})
     exit_if_incomplete("list", [*backups.problems, *(line for c in clusters for line in backups.describe_missed(c))])
 
@@ -221,10 +226,12 @@ def delete(
     """Permanently delete backups of this cluster, and free their space.
 
     The ID of a backup that has vanished acknowledges its loss.
+    A backup that a restore, a rollback or another reader needs is not deleted.
     """
     layout, _ = require_control_plane(state_dir)
     backups = require_backups(layout, repository, password_file, schedule_name)
     deletion = backup_deletion.plan(backups, cluster_id_of(layout), identifiers)
+    readers.check_unneeded(deletion.backups, readers.call_api(layout, readers.find_all))  # before the prompt
     if deletion.backups:
         backup_printing.print_list(deletion.backups, SystemClock().now())
     for line in deletion.notes:

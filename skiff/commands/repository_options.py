@@ -11,6 +11,7 @@ from click.core import ParameterSource
 
 from kubeclient.kubeconfig import KubeConfigError
 from skiff.backup import credentials
+from skiff.backup.readers import Registration
 from skiff.backup.repository import Backups
 from skiff.backup.restic import INCOMPLETE, RepositoryAccess
 from skiff.commands.conventions import fail, single_option
@@ -69,7 +70,10 @@ def named_repository(location: str, password_file: Path | None, schedule_name: s
 
 
 def open_backups(layout: Layout, access: RepositoryAccess | None, schedule_name: str, report: Reporter) -> Backups:
-    """Returns the backups in a repository, in that of a schedule, or in those of all. Also works without the API."""
+    """Returns the backups in a repository, in that of a schedule, or in those of all. Also works without the API.
+
+    Those that the command reads are registered until it ends, if this node is running.
+    """
     if schedule_name:
         entry = credentials.load(layout).get(schedule_name)
         spec = entry.spec if entry else cluster.run(layout, report, partial(schedule.require, name=schedule_name)).spec
@@ -81,10 +85,16 @@ def open_backups(layout: Layout, access: RepositoryAccess | None, schedule_name:
         async with asyncio.timeout(API_SECONDS):
             return await volume_backups.open_backups(api, accesses)
 
+    backups, is_running = None, False
     with suppress(CommandError, KubeConfigError, OSError):
-        if launch.supervisor_pid(layout):
-            return cluster.run(layout, report, query)
-    return Backups(accesses or list(credentials.repositories(layout).values()), report)
+        if is_running := bool(launch.supervisor_pid(layout)):
+            backups = cluster.run(layout, report, query)
+    backups = backups or Backups(accesses or list(credentials.repositories(layout).values()), report)
+    if is_running:
+        context = click.get_current_context()
+        backups.registration = Registration(layout, f"`{context.command_path}`", report)
+        context.call_on_close(backups.unregister)
+    return backups
 
 
 def require_backups(layout: Layout, repository: str, password_file: Path | None, schedule_name: str) -> Backups:

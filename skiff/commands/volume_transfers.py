@@ -1,6 +1,7 @@
 """The subcommands of `skiff volumes` that concern all nodes, such as status, migrate, failover and release."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -326,6 +327,10 @@ def failover(
         click.echo(f"Later writes are not in these copies. If {node} is only cut off, its pods would run twice.")
         if not yes and not confirm_or_exit(f"Is {node} powered off?", "--yes"):
             fail("nothing was changed")
+        # All of them now, since the last transfer may begin in hours. One that is gone fails only its own.
+        for name in {volume.snapshot for recovery in recoveries for volume in recovery.spec.volumes if volume.snapshot}:
+            with suppress(CommandError):
+                backups.register(backups.find(name))
         problems += _run(state_dir, apply)
     exit_if_incomplete("failover", problems)
 

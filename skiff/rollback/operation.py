@@ -336,6 +336,7 @@ class Rollback:
         """Reads the saved state back from the repository, and names what it lacks of the data to be overwritten."""
         accesses = [repository.access() for repository in self._context.backups.repositories.values()]
         saved = await asyncio.to_thread(Backups(accesses, self._cluster.report).find, identifier)
+        await asyncio.to_thread(self._context.backups.register, saved)  # the quota may not name it yet
         if saved.namespace != self._namespace or not saved.datastore_nodes:
             return [f"backup {identifier} lacks the namespace's objects"]
         volumes = [Volume(v.target.body) for v in self._data.volumes if v.target.name in self._data.to_save]

@@ -114,6 +114,9 @@ def _plan(context: RestoreContext, targets: Sequence[_Target]) -> None:
     if doubts := doubts or _check_groups(context, targets):
         skip = ["`--skip-volume NAMESPACE/PVC` leaves one out."] if len(targets) > 1 else []
         raise CommandError("\n  ".join(["nothing was restored, since you have to choose:", *doubts, *skip]))
+    for target in targets:  # all of them now, since the last transfer may begin in hours
+        if target.chosen and target.chosen.entries:
+            context.backups.register(context.backups.find(target.chosen.name))
 
 
 def _choose(context: RestoreContext, target: _Target) -> Choice | None:

@@ -31,7 +31,7 @@ from skiff.storage.cluster import Volume, describe_claims, is_declared_off, is_r
 from skiff.storage.copying import GroupCopy
 from skiff.storage.operation import ClaimedOperation
 from skiff.storage.placement import Placement
-from skiff.storage.volume_backups import open_backups
+from skiff.storage.volume_backups import open_backups, reading
 from skiff.storage.volume_locks import VolumeLocks
 
 #: A replica stays on a node that cannot take it for this long, as during a reboot, before another node gets one.
@@ -352,7 +352,8 @@ class Preparation:
         name, saved_name = volume.name, request.savedName or volume.name
         if (entry := backup.volume(saved_name)) is None:
             raise CommandError(f"backup {backup.short_id} has no volume {saved_name}")
-        saved, access = manifests.saved_data(entry), await asyncio.to_thread(backups.access, backup, entry.node)
+        async with reading(self._cluster, backups, "a transfer"):  # afterwards, the VolumeTransfer itself keeps it
+            saved, access = manifests.saved_data(entry), await asyncio.to_thread(backups.access, backup, entry.node)
         self._report(f"restoring PVC {volume.claim} ({saved}) from backup {backup.short_id}")
         keeps_excluded = bool(saved.excluded) and await self._has_excluded_data(volume, saved, destination.node)
         await destination.call(Receiver.check_space, saved.allocated_bytes)

@@ -5,6 +5,7 @@ Functions raise CommandError, OSError, StatusError or TransportError.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -12,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from apimachinery import Obj
-from apimachinery.errors import tolerate
+from apimachinery.errors import StatusError, tolerate
 from component_base.file_locks import file_lock
 from component_base.tasks import wait_for_first
 from contracts import storage_operations as api
@@ -23,7 +24,7 @@ from contracts.volume_records import LastBackup
 from kinds.parts import ages
 from kubeclient.leader_election import LeaderElectionTiming, LeaderElector, LeadershipLostError
 from kubeclient.rest import MERGE_PATCH
-from skiff.backup import manifests, rollback_progress
+from skiff.backup import manifests, readers
 from skiff.backup.repository import Repository
 from skiff.backup.repository_writer import Circumstances, RepositoryWriter
 from skiff.backup.restic import RepositoryAccess
@@ -109,11 +110,15 @@ async def circumstances(cluster: Cluster, location: str, own_run: str = "") -> C
     obstacle = "a verification is running" if any(other.spec.verify for other in others) else ""
     if seconds := await asyncio.to_thread(expiry_wait, cluster.layout.state):
         obstacle = f"the clock has stepped; expiry continues after {ages.human_duration(seconds)} of running time"
+    found: list[readers.Reader] = []
+    with suppress(StatusError):  # the backup must not fail by this, and a removal lists them again
+        found = await cluster.retry(partial(readers.find_all, cluster.client))
     return Circumstances(
         known=[obj.spec for obj in await published(cluster)],
         running={run_id(other) for other in others},
         busy_nodes={name for other in others for name in other.status.lateNodes},
-        needed=rollback_progress.targets(await cluster.items("/api/v1/resourcequotas")),
+        readers=found,
+        announce_removal=partial(readers.announce_removal, cluster.layout, location),
         expiry_obstacle="this cluster is a suspended copy" if await is_suspended(cluster) else obstacle,
         skipped_seconds=await asyncio.to_thread(skipped_seconds, cluster.layout.state),
     )

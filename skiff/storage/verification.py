@@ -35,9 +35,10 @@ async def run(operation: ClaimedOperation[ClusterBackup], access: RepositoryAcce
     announce = partial(operation.write, repository=str(access))
     await repository_lease.hold(cluster, repository_lease.new_writer(cluster, access), announce)
     backups = await volume_backups.open_backups(cluster, [access])
-    result = await asyncio.to_thread(
-        rehearsal.verify, cluster.layout, backups, options.backup, options.scratch_directory, operation.report
-    )
+    async with volume_backups.reading(cluster, backups, "a verification"):
+        result = await asyncio.to_thread(
+            rehearsal.verify, cluster.layout, backups, options.backup, options.scratch_directory, operation.report
+        )
     manifest, now = result.manifest, int(cluster.clock.now())
 
     def record(volume: Volume) -> Obj | None:

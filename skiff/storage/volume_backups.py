@@ -1,10 +1,13 @@
 """What the API knows about the copies of volumes: their backups and replicas."""
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 
 from contracts.volume_records import REPLICA, Copy
 from skiff.backup import credentials
 from skiff.backup.copy_choice import Candidate, Kind
+from skiff.backup.readers import Registration
 from skiff.backup.repository import Backups
 from skiff.backup.restic import RepositoryAccess
 from skiff.storage import repository_lease
@@ -19,6 +22,19 @@ async def open_backups(cluster: Cluster, accesses: Sequence[RepositoryAccess] = 
     nodes = {node for volume in await cluster.volumes() for node in (volume.node, *volume.record.history.values())}
     accesses = accesses or list(credentials.repositories(cluster.layout).values())
     return Backups(accesses, cluster.report, known, {*nodes, *await cluster.nodes()})
+
+
+@asynccontextmanager
+async def reading(cluster: Cluster, backups: Backups, purpose: str) -> AsyncIterator[None]:
+    """Registers the backups that are read in this block, unless the caller's caller does so already."""
+    if backups.registration:
+        yield
+        return
+    backups.registration = Registration(cluster.layout, purpose, cluster.report)
+    try:
+        yield
+    finally:
+        await asyncio.to_thread(backups.unregister)
 
 
 def recorded_replica(volumes: Sequence[Volume]) -> Candidate | None:

@@ -34,7 +34,7 @@ from skiff.errors import CommandError
 from skiff.storage import claim_restore, preconditions, transfer
 from skiff.storage.cluster import Cluster, Volume
 from skiff.storage.operation import FAILURES, ClaimedOperation, LostOperationError, describe_failure
-from skiff.storage.volume_backups import open_backups
+from skiff.storage.volume_backups import open_backups, reading
 
 #: How long the PVC's workloads may take to run again.
 READY_SECONDS = 300.0
@@ -150,7 +150,9 @@ class _Restore:
         context = RestoreContext(
             cluster.layout, options, _NoPrompts(), self._report, claim_restore.restore_volumes, backups
         )
-        await asyncio.to_thread(_read_objects, context)
+        # This may read another backup's datastore. Afterwards, the VolumeRestore itself keeps the one that it names.
+        async with reading(cluster, backups, "a restore of a volume"):
+            await asyncio.to_thread(_read_objects, context)
         await self._check_target()  # again, since that may have taken minutes
         await claim_restore.restore_exactly(context, cluster, self._start_transfer)
         try:

@@ -31,6 +31,7 @@ ASKED_FOR = {
     "SKIFF_TEST_LOST_VOLUMES": "test_lost_volumes.py",
     "SKIFF_TEST_CLUSTER_BACKUPS": "test_cluster_backups.py",
     "SKIFF_TEST_BACKUP_MANIFESTS": "test_backup_manifests.py",
+    "SKIFF_TEST_BACKUP_READERS": "test_backup_readers.py",
     "SKIFF_TEST_RESTORES": "test_restores.py",
     "SKIFF_TEST_BACKUP_UPGRADE": "test_backup_upgrade.py",
     "SKIFF_TEST_BACKUP_COUNT": "test_backup_consistency.py",

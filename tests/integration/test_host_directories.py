@@ -113,6 +113,20 @@ def test_a_pod_that_uses_it_through_a_link_prevents_the_restore(
     assert "pod shop/app uses" in node.skiff(f"restore --host-path={app} --yes", 1)
 
 
+def test_a_pod_that_starts_during_the_download_prevents_the_restore(
+    node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def restore(*arguments: object) -> object:
+        node.pods = [writer(app / "db")]
+        return original(*arguments)
+
+    original, node.restic.restore_readable = node.restic.restore_readable, restore
+    monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of the pod"])
+    (app / "db/file").write_text("new")
+    assert "pod shop/app uses" in node.skiff(f"restore --host-path={app} --yes", 1)
+    assert ((app / "db/file").read_text(), os.listdir(app.parent)) == ("new", ["app"])
+
+
 def test_it_is_captured_with_the_pvc_of_its_application(node: FakeNode, app: Path) -> None:
     node.pods = [writer(app.parent, namespace="files"), writer(app / "db", "data")]
     node.back_up()

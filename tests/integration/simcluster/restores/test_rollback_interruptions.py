@@ -10,7 +10,7 @@ import pytest
 
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
 from kubeclient.rest import MERGE_PATCH, RestClient
-from skiff.backup import rollback_progress
+from skiff.backup import readers, rollback_progress
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.rollback import objects
 from skiff.storage.cluster import Cluster
@@ -169,7 +169,7 @@ def test_a_backup_from_the_middle_of_a_rollback_is_not_taken_unasked(site: Site)
     assert kill_after(site, lambda _, request: re.match("PATCH .*/deployments/web", request))
     site.back_up()
     target = site.backups[0].id
-    assert rollback_progress.targets(site.cluster.list("resourcequotas")) == {target}
+    assert [reader.backup for reader in site.call(readers.find_all)] == [target, site.backups[1].id]
     assert target in site.roll_back(backup=2, code=1)
     site.delete_namespace()
     assert target in site.restore(code=1)

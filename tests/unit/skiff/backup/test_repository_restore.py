@@ -120,6 +120,21 @@ def test_a_volume_in_use_is_not_replaced(node: FakeNode) -> None:
     assert node.read() == ["new"] * 3
 
 
+@pytest.mark.parametrize("change", ["pod", "conflict"])
+def test_what_happens_during_the_download_counts(node: FakeNode, monkeypatch: pytest.MonkeyPatch, change: str) -> None:
+    def download(snapshot: str, names: list[str], target: Path) -> object:
+        if "pvc-2" in names and change == "pod":
+            node.pods = [shop_pod("data")]
+        elif "pvc-2" in names:
+            monkeypatch.setattr(namespace_restore, "check_conflicts", AsyncMock(side_effect=CommandError("conflict")))
+        return original(snapshot, names, target)
+
+    original, node.restic.restore_readable = node.restic.restore_readable, download
+    with pytest.raises(CommandError, match=change):
+        run(node, namespace="shop")
+    assert node.read() == ["new"] * 3
+
+
 @pytest.mark.parametrize("overwrite", [False, True])
 def test_newer_data_return_from_the_trash_unless_overwritten(node: FakeNode, overwrite: bool) -> None:
     node.store.delete("pvc-1", time.time() + 1000)

@@ -13,6 +13,7 @@ from contracts.backup_manifests import UNCHECKED, Manifest, ManifestNode
 from contracts.storage_operations import ScheduleSpec
 from skiff.backup import repository_check
 from skiff.backup.catalog import RUN_TAG, NodeBackup, VolumeBackup
+from skiff.backup.readers import Reader
 from skiff.backup.records import Record
 from skiff.backup.repository import Backups, Repository
 from skiff.backup.repository_writer import Circumstances, RepositoryWriter
@@ -105,8 +106,8 @@ def test_all_expired_backups_go_from_every_repository(storage: Storage) -> None:
 
 def test_manual_backups_and_those_of_a_rollback_stay(storage: Storage) -> None:
     assert storage.commit(keep=0).cycle == 0
-    storage.commit(needed={"bbbb1"})
-    storage.commit(needed={"bbbb1"})
+    storage.commit(readers=[Reader(backup="bbbb1", title="a rollback", advice="")])
+    storage.commit(readers=[Reader(backup="bbbb1", title="a rollback", advice="")])
     assert (storage.ids(), storage.snapshots()) == ("1 2 4", "a1 a2 a4 v1 v2 v4 w1 w2 w4")
 
 

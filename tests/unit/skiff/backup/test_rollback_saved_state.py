@@ -45,7 +45,7 @@ class Shop:
             SavedObject("persistentvolumes", self.volume),
             *self._live,
         ]
-        self.saved_state = saved_state()
+        self.saved_state, self.backups = saved_state(), Mock()
         self.save = AsyncMock(return_value=("bbbb2", []))
         monkeypatch.setattr(served_versions, "convert", AsyncMock(side_effect=lambda saved, *_: (saved, [])))
         monkeypatch.setattr(objects, "read_live", AsyncMock(return_value=self._live))
@@ -64,7 +64,7 @@ class Shop:
     async def roll_back(self, excluded: tuple[str, ...] = ()) -> None:
         """`excluded` is what the backup lacks. Raises OverwriteError, or CommandError if it refuses."""
         target = manifest(1, saved_volume(excluded=excluded))
-        context = Mock(options=RestoreOptions(namespace="shop"), stored_objects=self._stored)
+        context = Mock(options=RestoreOptions(namespace="shop"), stored_objects=self._stored, backups=self.backups)
         context.backups.repositories = {target.repository: Mock()}
         request = operation.Request(context=context, manifest=target)
         rollback = await operation.Rollback(request, self._node.cluster).plan()
@@ -88,6 +88,21 @@ async def test_the_state_is_saved_again_only_if_pods_have_run_since(shop: Shop, 
     with pytest.raises(OverwriteError):
         await shop.roll_back()
     assert shop.save.called == has_started
+
+
+async def test_the_saved_state_is_registered_before_the_quota_names_it(shop: Shop) -> None:
+    shop.backups.register.side_effect = CommandError("backup bbbb2 has just been removed")
+    with pytest.raises(CommandError, match=r"nothing was changed.*has just been removed"):
+        await shop.roll_back()
+    shop.backups.register.assert_called_once_with(shop.saved_state)
+
+
+async def test_a_webhook_that_has_stopped_with_the_pods_prevents_it(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(objects, "rejections", AsyncMock(side_effect=[[], ["the webhook is down"]]))
+    with pytest.raises(CommandError, match="the pods start again: the webhook is down"):
+        await shop.roll_back()
 
 
 @pytest.mark.parametrize("excluded", [(), ("cache",)])

@@ -107,6 +107,15 @@ async def test_volumes_wait_for_the_nodes_and_no_operation_runs_again(
         assert snapshot.get(NODES + node)["metadata"]["annotations"][REPORTS_ANNOTATION] == stored_volumes.UNKNOWN
 
 
+async def test_the_registrations_of_readers_do_not_come_back(snapshot: Snapshot) -> None:
+    prefixes = [f"/registry/leases/kube-system/skiff-backup-{role}" for role in ("reader-", "remover-", "")]
+    for prefix in prefixes:
+        for name in "abc":
+            snapshot.put(prefix + name, "Lease")
+    await rewrite()
+    assert [snapshot.names(prefix) for prefix in prefixes] == ["", "", "abc"]
+
+
 async def test_a_reboot_of_the_nodes_does_not_continue_and_leaves_no_cordon(snapshot: Snapshot) -> None:
     prefix = "/registry/storage.skiff.dev/clustermaintenances/"
     snapshot.put(prefix + "current", "ClusterMaintenance", metadata={"uid": "running"}, status={"phase": "Running"})

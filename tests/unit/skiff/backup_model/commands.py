@@ -19,6 +19,7 @@ from skiff.backup import (
     copy_choice,
     credentials,
     namespace_restore_plan,
+    readers,
     repository,
     repository_check,
     restore,
@@ -76,6 +77,7 @@ def isolate(patches: pytest.MonkeyPatch, storage: Storage, time: Time) -> None:
         (repository_lease, "hold", lambda cluster, writer, work: work()),
         (repository_lease, "expiry_wait", lambda _: time.history.expiry_wait(DEFAULT_DELAY)),
         (repository_lease, "skipped_seconds", lambda _: time.history.skipped_seconds),
+        (readers, "announce_removal", lambda *_: nullcontext(())),  # no reader begins during a backup
         (cluster_backup, "secrets", SimpleNamespace(token_hex=storage.new_id)),
         (transfer, "SystemClock", lambda: time),
         (transfer, "start", SimulatedCluster.transfer),

@@ -84,6 +84,20 @@ def test_a_failover_counts_what_it_has_planned(
     assert (result.exit_code, "only 960Mi left after PVC shop/" in result.output) == (3, True)
 
 
+def test_a_failover_registers_its_backups_before_the_first_transfer(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, backup = cluster_with(sized("pvc-1")), manifest(1, saved_volume("pvc-1"), time=50)
+    backups = Mock(known=[], find={backup.id: backup}.get, candidates=lambda _, c, __: in_backups([backup], c))
+    monkeypatch.setattr(volume_transfers, "open_backups", lambda *_: backups)
+    monkeypatch.setattr(volume_transfers, "require_control_plane", lambda _: (Mock(), Mock()))
+    monkeypatch.setattr(node_loss, "cluster_id_of", lambda _: "ours")
+    monkeypatch.setattr(node_loss, "check_not_renewing", AsyncMock())
+    monkeypatch.setattr(node_loss, "declare_off", AsyncMock(side_effect=InterruptedError))
+    monkeypatch.setattr("skiff.backup.repository_check.last_sequence", lambda _: 0)
+    monkeypatch.setattr(volume_transfers, "_run", lambda _, work: asyncio.run(work(cluster)))
+    assert isinstance(CliRunner().invoke(volume_transfers.failover, ["a", "--yes"]).exception, InterruptedError)
+    backups.register.assert_called_once_with(backup)
+
+
 def preparation(spec: TransferSpec, errors: dict[str, str]) -> Preparation:
     """Returns a transfer of one volume. The agents in `errors` fail to reserve room for it."""
 

@@ -118,6 +118,24 @@ async def test_what_happens_while_the_backup_is_read_counts(site: Site) -> None:
     await site.check_rejected("now has generation 1", inPlace=PRESENT)
 
 
+async def test_a_pvc_that_is_created_while_the_backup_is_read_keeps_its_name(site: Site) -> None:
+    path = "/api/v1/namespaces/shop/persistentvolumeclaims/copy"
+    site.while_reading = lambda: site.objects.update({path: {"spec": {}}})
+    await site.check_rejected("exists already", newName="copy")
+
+
+async def test_the_backup_is_registered_before_each_read(site: Site) -> None:
+    backups, steps = site.repositories, []
+    backups.registration = None
+    backups.unregister = lambda: setattr(backups, "registration", None)
+    site.while_reading = lambda: steps.append(("datastore", bool(backups.registration)))
+    backups.register = lambda manifest: steps.append(("planned", manifest.id == BACKUP))
+    backups.access = lambda *_: steps.append(("volume", bool(backups.registration)))
+    await site.restore(inPlace=PRESENT)
+    assert steps == [("datastore", True), ("planned", True), ("volume", True)]
+    assert backups.registration is None
+
+
 async def test_a_failed_download_leaves_no_volume_or_pvc(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skiff.backup.volume_data.extract", Mock(side_effect=CommandError("the NAS is off")))
     await site.check_rejected("the NAS is off", newName="copy")

@@ -29,7 +29,7 @@ class Lab:
     b: Host
 
     def write(self, megabytes: int = 1) -> str:
-        shell(self.a, f"head -c {megabytes}000000 /dev/urandom > /data/file", "b")
+        shell(self.a, f"dd if=/dev/urandom of=/data/file bs=1M count={megabytes}; echo written", "b")
         return self.checksum()
 
     def checksum(self) -> str:

@@ -14,8 +14,8 @@ from typing import IO
 
 import pytest
 
-from tests.e2e.test_disaster_recovery import SKIFF, deploy, join, kubectl, repository_flags, shell, skiff
-from tests.support.hosts.host import Host
+from tests.e2e.test_disaster_recovery import deploy, join, kubectl, repository_flags, shell, skiff
+from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 

@@ -278,3 +278,13 @@ async def test_a_replica_leaves_its_absent_node_only_for_a_reason(
     await fake.apply(fake.spec("Replicate", "c" if reason == "requested" else ""))
     assert (replica := fake.volume().record.replica)
     assert replica.node == "c"
+
+
+async def test_a_destination_that_is_lost_during_the_copy_stops_no_pod(
+    fake: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(GroupCopy, "update_images", AsyncMock(side_effect=lambda: fake.lose("b")))
+    monkeypatch.setattr(volume_pods, "stop", stop := AsyncMock())
+    with pytest.raises(CommandError, match="node b"):
+        await fake.apply(fake.spec("Migrate", "b"))
+    assert (stop.called, fake.run_pods()) == (False, ["a", "a"])

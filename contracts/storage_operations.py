@@ -29,6 +29,10 @@ DEFAULT_INTERVAL_SECONDS = 86_400
 SHARED_WITH_ANNOTATION = f"{GROUP}/credentials-shared-with"
 #: On a schedule: the names of the workers that have had access to its storage, until its owner has withdrawn that.
 WITHDRAW_ANNOTATION = f"{GROUP}/withdraw-access"
+#: On a schedule, while a change of its repository's password is unfinished.
+PASSWORD_CHANGE_ANNOTATION = f"{GROUP}/password-change"
+#: On a schedule: NODE=KEY for each control-plane node without pods that has got the password of this restic key.
+PASSWORD_HOLDERS_ANNOTATION = f"{GROUP}/password-holders"
 #: Keeps a running operation that is deleted until it has been rolled back.
 FINALIZER = f"{GROUP}/coordinator"
 #: Marks the operations that the controller has created.

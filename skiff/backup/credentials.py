@@ -18,16 +18,19 @@ from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 
 HINT = "run `skiff backup schedule set --repository LOCATION --password-file FILE` on a control-plane node"
+UNFINISHED_HINT = "run `skiff backup change-password` again"
 #: In place of a schedule's name: what a restore or an earlier version has left for any schedule with that repository.
 INHERITED = ""
 #: Below `Layout.restore_staging`.
 _STAGED = "repository-access.json"
 
 
-class StoredSchedule(msgspec.Struct, frozen=True):
+class StoredSchedule(msgspec.Struct, frozen=True, omit_defaults=True):
     access: RepositoryAccess
     #: As a command has last set it, for after a restore of an earlier datastore.
     spec: ScheduleSpec
+    #: While a change of the password is unfinished: the passwords whose keys it has yet to remove.
+    other_passwords: tuple[str, ...] = ()
 
 
 def inherited(access: RepositoryAccess) -> StoredSchedule:
@@ -52,12 +55,30 @@ def repositories(layout: Layout) -> dict[str, RepositoryAccess]:
     return {entry.spec.repository: entry.access for entry in entries}
 
 
+def entries_for(layout: Layout, access: RepositoryAccess) -> dict[str, StoredSchedule]:
+    """Returns the entries with this repository by the schedule's name, the latest last."""
+    entries = sorted(load(layout).items(), key=lambda item: item[1].spec.credentialsRevision)
+    return {name: entry for name, entry in entries if access.is_at(entry.spec.repository)}
+
+
+def set_password(layout: Layout, name: str, password: str) -> None:
+    """Makes this the only password of an entry, without a new revision."""
+    with _editing(layout) as entries:
+        if entry := entries.get(name):
+            entries[name] = StoredSchedule(msgspec.structs.replace(entry.access, password=password), entry.spec)
+
+
 def save(layout: Layout, name: str, entry: StoredSchedule) -> None:
     """Stores an entry, unless this node has a later one."""
     with _editing(layout) as entries:
-        if name not in entries or entries[name].spec.credentialsRevision <= entry.spec.credentialsRevision:
-            _drop_inherited(entries, entry.spec.repository)
-            entries[name] = entry
+        if stored := entries.get(name):
+            if stored.spec.credentialsRevision > entry.spec.credentialsRevision:
+                return
+            # A node of an earlier version passes the entry back without them.
+            if stored.other_passwords and stored.spec.credentialsRevision == entry.spec.credentialsRevision:
+                return
+        _drop_inherited(entries, entry.spec.repository)
+        entries[name] = entry
 
 
 def stage(layout: Layout, access: RepositoryAccess) -> None:

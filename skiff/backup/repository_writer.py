@@ -76,10 +76,10 @@ class RepositoryWriter:
     def prepare(self, worker: str, interval: float) -> set[str]:
         """Checks a repository before a backup. Returns the IDs of its snapshots.
 
-        That of a worker is created if it is missing. The main one must have been read.
+        The main one must have been read.
         """
         restic = self.repository.restic(worker)
-        snapshots = restic.snapshots(create=True) if worker else self.repository.listing
+        snapshots = restic.snapshots() if worker else self.repository.listing
         self._unchecked.discard(worker)
         if not snapshots:
             return set()

@@ -19,9 +19,9 @@ import msgspec
 import orjson
 
 from component_base import xattrs
-from component_base.durability import make_directories, sync_directory, write_private
+from component_base.durability import make_directories, write_private
 from component_base.logs import escape_control_chars
-from component_base.safe_paths import open_beneath, remove_tree
+from component_base.safe_paths import remove_tree
 from skiff.backup import pipes, read_limits, restic_output, storage_variables, worker_passwords
 from skiff.backup.disk_allowance import CacheAllowance, NodeDisks
 from skiff.backup.disk_reserve import DiskReserve
@@ -60,8 +60,10 @@ _RETRIES_MISSING_PACK = r"(?m)^Load\(<data/.* retrying .*(no such file or direct
 _WRONG_INDEX = rf"{_RETRIES_MISSING_PACK}|index/\S+: invalid data|Unknown blob \w{{64}}|id \S+ not found in repo"
 #: Five failed attempts take about 15 s, in which storage can restart. restic prints a line if a later one succeeds.
 _CANNOT_OPEN = rf"(?:{restic_output.CONFIG_RETRY}){{5}}\Z"
-_DENIED = r"Remove\(<.*(403|[Dd]enied|not permitted)"
-_NOT_REMOVED = rf"{_DENIED}|unable to remove"
+DENIED = r"Remove\(<.*(403|[Dd]enied|not permitted)"
+#: restic 0.14 has no exit code for that.
+_WRONG_PASSWORD = "wrong password or no key found"
+_NOT_REMOVED = rf"{DENIED}|unable to remove"
 #: restic begins with the same words when access is denied or the network fails. The rest depends on the backend.
 #: What "does not exist in our records" is an S3 access key.
 _NO_REPOSITORY = re.compile(
@@ -77,6 +79,10 @@ class ResticError(CommandError):
     @property
     def is_missing_repository(self) -> bool:
         return bool(_NO_REPOSITORY.search(str(self)))
+
+    @property
+    def is_wrong_password(self) -> bool:
+        return _WRONG_PASSWORD in str(self)
 
 
 class _TimeoutError(ResticError):
@@ -150,6 +156,13 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
             raise ResticError(f"{path} is a symbolic link, which is not followed; find out who made it, and remove it")
         return Path(os.path.realpath(path.parent), path.name)
 
+    def is_at(self, location: str) -> bool:
+        """Returns whether `location` is this repository, perhaps through a link or with a slash at its end."""
+        other = RepositoryAccess(location, "")
+        if directory := self.directory():
+            return directory == other.directory()
+        return str(self).rstrip("/") == str(other).rstrip("/")
+
     @property
     def digest(self) -> str:
         """Identifies the location in the names of files and objects."""
@@ -211,12 +224,12 @@ class Restic:
         for name in filter(_FILE_VARIABLE.fullmatch, self._environment):
             self._credential_files += map(Path, re.findall("[^:,]+", self._environment[name]))
 
-    def snapshots(self, create: bool = False) -> list[dict[str, Any]]:
-        """Returns all snapshots as restic describes them. With `create`, initializes a missing repository."""
+    def snapshots(self) -> list[dict[str, Any]]:
+        """Returns all snapshots as restic describes them."""
+        result = self._list_snapshots()
+        # restic skips them, and succeeds.
+        self.unreadable_snapshots = sorted(set(re.findall(r"load snapshot ([0-9a-f]{8})", _errors(result))))
         try:
-            result = self._list_snapshots()
-            # restic skips them, and succeeds.
-            self.unreadable_snapshots = sorted(set(re.findall(r"load snapshot ([0-9a-f]{8})", _errors(result))))
             if self.is_untrusted:
                 return read_limits.parse_snapshots(result.stdout)
             return orjson.loads(result.stdout) or []
@@ -224,15 +237,6 @@ class Restic:
             raise ResticError(f"repository {self.access} cannot be listed: {error}") from None
         except (orjson.JSONDecodeError, msgspec.DecodeError, UnicodeError):
             raise ResticError(f"repository {self.access} cannot be listed: {_error_message(result)}") from None
-        except ResticError as error:
-            # On S3, `init` of restic 0.14 overwrites a config file that it cannot read, which ruins all backups.
-            if not (create and error.is_missing_repository):
-                raise
-        if self._directory:
-            self._create_directory(self._directory)
-        self._run("init", timeout=CONNECT_SECONDS)
-        self._report(f"created repository {self.access}; without its password nothing can be restored")
-        return []
 
     def _list_snapshots(self) -> subprocess.CompletedProcess[bytes]:
         run = partial(self._run, "snapshots", "--json", "--no-lock", abort_on=_CANNOT_OPEN)
@@ -245,18 +249,6 @@ class Restic:
                 raise
         self._run("cat", "config", "--no-lock", timeout=CONNECT_SECONDS / 6)
         return run(timeout=LIST_SECONDS)
-
-    def _create_directory(self, directory: Path) -> None:
-        """Creates the repository's directory, but not where a link that anyone on a NAS may have made points."""
-        if os.path.islink(self.access.location):
-            raise ResticError(f"{self.access} is a symbolic link; to create a repository, pass the directory itself")
-        is_workers = bool(worker_passwords.worker_name_from_password(self.access.password))
-        main = os.path.dirname(self.access.location)
-        if is_workers and os.path.islink(main) and not _is_repository(directory.parent):
-            raise ResticError(f"{main} is a symbolic link, but not to a repository")
-        os.close(open_beneath("/", directory.parent.parts[1:], mkdir_mode=0o755))
-        os.close(open_beneath("/", directory.parts[1:], mkdir_mode=0o700))
-        sync_directory(directory.parent)
 
     def backup(
         self,
@@ -298,7 +290,8 @@ class Restic:
 
     def key(self) -> bytes:
         """Returns the repository's encryption key as JSON."""
-        return self._run("cat", "masterkey", "--quiet", "--no-lock", timeout=CONNECT_SECONDS).stdout
+        arguments = "cat", "masterkey", "--quiet", "--no-lock"
+        return self._run(*arguments, timeout=CONNECT_SECONDS, abort_on=_CANNOT_OPEN).stdout
 
     def blobs(self) -> Iterator[str]:
         """Yields a line of TYPE ID for each blob in the index."""
@@ -401,7 +394,7 @@ class Restic:
             if flags and self.disks and self._directory:  # it copies what is still used before it deletes anything
                 flags.append(f"--max-repack-size={self.disks.repack_bytes(self._directory)}")
             batch = snapshots[start : start + MAX_IDS]
-            result = self._run("forget", *flags, *batch, tolerate=_NOT_REMOVED, abort_on=_DENIED)
+            result = self._run("forget", *flags, *batch, tolerate=_NOT_REMOVED, abort_on=DENIED)
             if result.returncode or re.search(_NOT_REMOVED, _errors(result)):  # some versions succeed anyway
                 raise ResticError(f"repository {self.access}: its storage has not deleted a file")
 
@@ -500,6 +493,7 @@ class Restic:
         tolerate: str = "",
         abort_on: str = "",
         stdout: int = subprocess.PIPE,
+        stdin: int = subprocess.DEVNULL,
     ) -> subprocess.CompletedProcess[bytes]:
         """Runs a command, and waits for locks.
 
@@ -508,7 +502,7 @@ class Restic:
         timeout = min(timeout, self.max_seconds)
         for attempt in range(LOCK_ATTEMPTS):
             with nullcontext() if "--no-lock" in arguments else self.lock_owner.use_hostname(shared=True):
-                result = self._run_once(arguments, data, timeout, abort_on, stdout)
+                result = self._run_once(arguments, data, timeout, abort_on, stdout, stdin)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
                 return result
             if tolerate and re.search(tolerate, _errors(result)):
@@ -519,6 +513,8 @@ class Restic:
             time.sleep(LOCK_PAUSE_SECONDS if attempt else 0)
             self.remove_stale_locks()
         message = _error_message(result).replace(self.access.location, str(self.access))
+        if _WRONG_PASSWORD in message and worker_passwords.worker_name_from_password(self.access.password):
+            message += "; if only the main repository has a new password, run `skiff backup change-password`"
         raise ResticError(f"repository {self.access}: restic {arguments[0]} failed: {message}")
 
     def _confinement(self, data: Confinement, read_only: bool) -> Confinement:
@@ -543,9 +539,10 @@ class Restic:
         timeout: float,
         abort_on: str = "",
         stdout: int = subprocess.PIPE,
+        stdin: int = subprocess.DEVNULL,
     ) -> subprocess.CompletedProcess[bytes]:
         confinement = self._confinement(data, read_only="--no-lock" in arguments)
-        streams = {"stdout": stdout, "stderr": subprocess.PIPE}
+        streams = {"stdin": stdin, "stdout": stdout, "stderr": subprocess.PIPE}
         title = f"repository {self.access}: restic {arguments[0]}"
 
         def report(text: str) -> None:
@@ -579,10 +576,6 @@ class Restic:
     def _check_space(self, written: Sequence[Path]) -> None:
         if self._reserve:
             self._reserve.check(written)
-
-
-def _is_repository(directory: Path) -> bool:
-    return (directory / "config").is_file() and (directory / "keys").is_dir()
 
 
 def _error_message(result: subprocess.CompletedProcess[bytes]) -> str:

@@ -115,6 +115,16 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
             errors=(problem,),
             reason="BackupScheduleInvalid",
         )
+    for location in sorted({e.spec.repository for e in credentials.load(layout).values() if e.other_passwords}):
+        yield Finding(
+            "backup password",
+            False,
+            f"its change is unfinished, so the old one may still open {location}",
+            credentials.UNFINISHED_HINT,
+            fatal=False,
+            objects=(ObjectReference("Repository", location),),
+            reason="BackupAccessRemains",
+        )
     yield from legacy_schedule.findings(config, layout)
     yield from _check_repositories(layout, now)
 

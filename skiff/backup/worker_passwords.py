@@ -14,6 +14,8 @@ from skiff.errors import CommandError
 
 _PREFIX = "skiff-worker:"
 _NODE = r"[a-z0-9][-a-z0-9.]*"
+#: The cost of scrypt, for derived passwords and for restic's keys. Derived passwords depend on it, so it is fixed.
+SCRYPT_N, SCRYPT_R, SCRYPT_P = 1 << 15, 8, 3
 
 
 def derive(main_password: str, node: str) -> str:
@@ -25,10 +27,25 @@ def derive(main_password: str, node: str) -> str:
         raise CommandError("this is a worker's password; pass the main password of the repository")
     if not re.fullmatch(_NODE, node):
         raise CommandError(f"{node!r} is not a node name; `kubectl get nodes` shows them")
-    # A fast hash would let the worker guess a weak main password.
-    label = _PREFIX + node
-    key = hashlib.scrypt(main_password.encode(), salt=label.encode(), n=1 << 15, r=8, p=3, maxmem=64 << 20, dklen=32)
+    return _stretch(main_password, _PREFIX + node)
+
+
+def derive_initial(password: str) -> str:
+    """Derives the password with which `restic init` creates a repository that is to get `password`."""
+    return _stretch(password, "skiff-init")
+
+
+def _stretch(password: str, label: str) -> str:
+    """With a fast hash, whoever has the result could guess a weak password."""
+    secret = password.encode(errors="surrogateescape")
+    key = hashlib.scrypt(secret, salt=label.encode(), n=SCRYPT_N, r=SCRYPT_R, p=SCRYPT_P, maxmem=64 << 20, dklen=32)
     return f"{label}:{key.hex()}"
+
+
+def worker_name_from_directory(name: str) -> str:
+    """Returns the worker whose repository has this name within the main one, or ""."""
+    found = re.fullmatch(rf"worker-({_NODE})", name)
+    return found[1] if found else ""
 
 
 def worker_name_from_password(password: str) -> str:

@@ -31,7 +31,7 @@ from skiff.backup import (
 from skiff.backup.repository import Backups, cluster_id_of
 from skiff.backup.restic import read_password
 from skiff.backup.schedules import backup_lock
-from skiff.commands import backup_files, backup_printing, history_spool
+from skiff.commands import backup_files, backup_password, backup_printing, history_spool
 from skiff.commands.backup_old_forms import BackupGroup
 from skiff.commands.backup_schedule import schedule_group
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
@@ -74,6 +74,7 @@ def backup() -> None:
 backup.add_command(schedule_group)
 backup.add_command(backup_files.list_files)
 backup.add_command(backup_files.extract)
+backup.add_command(backup_password.change_password)
 
 
 @backup.command()

@@ -75,6 +75,8 @@ def show(state_dir: Path) -> None:
             values["variables"] = ", ".join(sorted(access.environment)) or "none"
         else:
             values["password"] = "not on this node"
+        if schedule.is_changing_password(found):
+            values["password change"] = f"unfinished; {credentials.UNFINISHED_HINT}"
         _print_settings(f"Backups of all nodes, schedule {name}{' (turned off)' * found.spec.suspend}", values)
     if not schedules:
         _print_settings("Backups of all nodes", {"every": "never"})

@@ -33,7 +33,7 @@ from skiff.backup.node_backup import PartRequest
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.storage import repository_lease, schedule, verification
+from skiff.storage import repository_keys, repository_lease, schedule, verification
 from skiff.storage.cluster import Cluster, Volume
 from skiff.storage.node_parts import Part, PartWriter
 from skiff.storage.operation import FAILURES, ClaimedOperation, LostOperationError, describe_failure
@@ -232,9 +232,10 @@ class _Backup:
         repository, request = self._writer.repository, self._request
         await self._operation.write(repository=self._location)
         await asyncio.to_thread(repository_check.require_mounts, self._cluster.layout, repository.access())
+        read = repository.read
         if self._schedule is None:
-            await asyncio.to_thread(repository.restic().snapshots, create=True)
-        own = [backup for backup in await asyncio.to_thread(repository.read) if backup.clusterId == request.cluster_id]
+            read = partial(repository_keys.read_or_create, repository.restic(), read, self._cluster.report)
+        own = [backup for backup in await asyncio.to_thread(read) if backup.clusterId == request.cluster_id]
         is_shared = any(backup.incarnation != request.incarnation for backup in own)
         if is_shared and await repository_lease.is_suspended(self._cluster):
             raise CommandError(

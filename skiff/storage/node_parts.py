@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -25,7 +26,7 @@ from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.retention import KEEP_ALL
 from skiff.errors import CommandError
 from skiff.node.workflow import Reporter
-from skiff.storage import schedule
+from skiff.storage import repository_keys, schedule
 from skiff.storage.agent.backups import Identity, NodeBackups, Outcome
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent_client import Agent, AgentError
@@ -111,7 +112,7 @@ class PartWriter:
         worker = part.node if part.is_worker else ""
         if self.schedule and identity.has_relay and not worker:
             await self._share_credentials(agent, self.schedule)
-        earlier = await asyncio.to_thread(self.writer.prepare, worker, self.interval) if worker else in_main
+        earlier = await asyncio.to_thread(self._prepare, worker) if worker else in_main
         access = self.writer.repository.access(worker)
         is_legacy = not identity.has_relay
         if worker and backends.lacks_rclone(access) and self._has_had_credentials(node):
@@ -137,6 +138,10 @@ class PartWriter:
                 await schedule.record_relayed(self.cluster, self.schedule.metadata.name, node, had_access)
             if worker and had_access:
                 self.report(f"node {worker} has removed its storage credentials; rotate them, or withdraw its mount")
+
+    def _prepare(self, worker: str) -> set[str]:
+        prepare = partial(self.writer.prepare, worker, self.interval)
+        return repository_keys.read_or_create(self.writer.repository.restic(worker), prepare, self.cluster.report)
 
     async def _share_credentials(self, agent: Agent, planned: ClusterBackupSchedule) -> None:
         entry = credentials.load(self.cluster.layout).get(planned.metadata.name)

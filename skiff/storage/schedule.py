@@ -6,8 +6,9 @@ Functions raise CommandError, OSError, StatusError or TransportError.
 import asyncio
 import hmac
 import secrets
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -90,10 +91,13 @@ async def publish(
     """Writes a schedule with a new revision to the API and to this node. Fails if the API no longer has `current`."""
     spec = replace(entry.spec, credentialsRevision=_next_revision(cluster, current))
     body = api.manifest(ClusterBackupSchedule, spec, name=name)
+    mark = {api.PASSWORD_CHANGE_ANNOTATION: "unfinished" if entry.other_passwords else None}
     if current is None:
+        if entry.other_passwords:
+            body["metadata"]["annotations"] = mark
         await cluster.client.create(api.SCHEDULES, body)
     else:
-        metadata = {"resourceVersion": current.metadata.resourceVersion, "annotations": annotations}
+        metadata = {"resourceVersion": current.metadata.resourceVersion, "annotations": {**annotations, **mark}}
         patch = {"metadata": metadata, "spec": dict.fromkeys(spec.__struct_fields__) | body["spec"]}
         await cluster.client.patch(_path(name), patch, MERGE_PATCH)
     if entry.access.password:
@@ -105,6 +109,22 @@ def _next_revision(cluster: Cluster, current: ClusterBackupSchedule | None) -> i
     with suppress(CommandError):
         revisions += [entry.spec.credentialsRevision for entry in credentials.load(cluster.layout).values()]
     return max(revisions) + 1
+
+
+def is_changing_password(schedule: ClusterBackupSchedule) -> bool:
+    return api.PASSWORD_CHANGE_ANNOTATION in schedule.metadata.annotations
+
+
+def is_outdated(entry: StoredSchedule, schedules: Iterable[ClusterBackupSchedule]) -> bool:
+    """Returns whether one of these schedules has been changed since a command wrote `entry`."""
+    revisions = [found.spec.credentialsRevision for found in schedules if not found.spec.suspend]
+    return 0 < entry.spec.credentialsRevision < max(revisions, default=0)
+
+
+async def annotate(cluster: Cluster, name: str, annotation: str, value: str | None) -> None:
+    """Sets an annotation of a schedule, or with None removes it."""
+    patch = {"metadata": {"annotations": {annotation: value}}}
+    await cluster.retry(partial(cluster.client.patch, _path(name), patch, MERGE_PATCH))
 
 
 def listed(schedule: ClusterBackupSchedule, annotation: str) -> set[str]:
@@ -130,17 +150,23 @@ async def record_relayed(cluster: Cluster, name: str, node: Obj, had_access: boo
     await cluster.retry(attempt, 409)
 
 
-async def distribute(cluster: Cluster, name: str) -> list[str]:
-    """Gives the other control-plane nodes a schedule's credentials. Returns their problems."""
+async def distribute(cluster: Cluster, name: str, required: Collection[str] = ()) -> list[str]:
+    """Gives the other control-plane nodes a schedule's credentials. Returns their problems.
+
+    A node that responds but cannot take them is only a problem if it is among the `required` ones.
+    """
     entry = credentials.load(cluster.layout)[name]
 
     async def store(agent: Agent) -> None:
         identity = await identify(cluster, agent)
         if identity.proof and identity.has_relay:
             await agent.call(NodeBackups.store_schedule, name, entry)
+        elif agent.node in required:
+            raise CommandError(f"node {agent.node} cannot store the credentials; run `skiff upgrade` there")
 
     nodes = await cluster.nodes()
-    peers = {key: node for key, node in nodes.items() if _is_control_plane(node) and key != cluster.node_name}
+    peers = {key: node for key, node in nodes.items() if _is_control_plane(node) or key in required}
+    peers.pop(cluster.node_name, None)
     return await _on_each(cluster, peers, store)
 
 
@@ -161,6 +187,10 @@ async def turn_off(cluster: Cluster, name: str) -> list[str]:
             await agent.call(NodeBackups.unschedule_legacy)
 
     return await _on_each(cluster, {cluster.node_name: {}} | await cluster.nodes(), forget)
+
+
+async def worker_names(cluster: Cluster) -> list[str]:
+    return [name for name, node in (await cluster.nodes()).items() if not _is_control_plane(node)]
 
 
 def _is_control_plane(node: Obj) -> bool:

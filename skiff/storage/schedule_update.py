@@ -27,16 +27,18 @@ from skiff.backup import (
 from skiff.backup.credentials import StoredSchedule
 from skiff.backup.records import Catalog
 from skiff.backup.repository import cluster_id_of
-from skiff.backup.restic import RepositoryAccess, Restic, read_password, with_absolute_paths
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError, read_password, with_absolute_paths
 from skiff.backup.retention import AppliedRetention, RetentionPolicy
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.backup_schedule import ScheduleChange
 from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
-from skiff.storage import repository_lease, schedule
+from skiff.storage import repository_keys, repository_lease, schedule
 from skiff.storage.agent.backups import NodeBackups
 from skiff.storage.cluster import Cluster, run
+
+_CHANGE_COMMAND = "`skiff backup change-password --new-password-file FILE`"
 
 
 class ScheduleUpdate:
@@ -47,6 +49,7 @@ class ScheduleUpdate:
         self._report = report
         schedules = run(layout, report, schedule.read_all)
         self.name = name or schedule.default_name(schedules)
+        self._schedules = schedules
         self._object = schedules.get(self.name)
         #: The settings before the change, with the credentials that this node has for them.
         self.current: StoredSchedule | None = None
@@ -125,7 +128,10 @@ class ScheduleUpdate:
         layout, report = self._layout, self._report
         if run(layout, report, repository_lease.is_suspended):
             raise CommandError(f"this cluster is a restored copy; run {RESUME_COMMAND} before you schedule backups")
+        planned = self._keep_password_change(planned)
         catalog = self._open_repository(planned.access, create=is_named)
+        if is_named or not self.current or self.current.access.password != planned.access.password:
+            self._check_workers(planned.access, catalog)
         planned = replace(planned, spec=replace(planned.spec, suspend=planned.spec.suspend and not is_named))
         for line in schedule_changes.difference(self.current, planned):
             report(line)
@@ -139,11 +145,53 @@ class ScheduleUpdate:
         if self.current and str(self.current.access) != str(planned.access):
             report(f"the backups in {self.current.access} stay; keep its password, which this schedule no longer has")
 
+    def _keep_password_change(self, planned: StoredSchedule) -> StoredSchedule:
+        """Raises CommandError if the result would have a password whose keys an unfinished change may remove."""
+        schedules = [found for found in self._schedules.values() if planned.access.is_at(found.spec.repository)]
+        entries: list[StoredSchedule] = []
+        with suppress(CommandError):  # a damaged file must be replaceable
+            entries += credentials.entries_for(self._layout, planned.access).values()
+        if entries and entries[-1].other_passwords:
+            latest = entries[-1]
+            if latest.access.password == planned.access.password and not schedule.is_outdated(latest, schedules):
+                return replace(planned, other_passwords=latest.other_passwords)
+        elif not any(map(schedule.is_changing_password, schedules)):
+            return planned
+        raise CommandError(f"a change of the password of {planned.access} is unfinished; {credentials.UNFINISHED_HINT}")
+
+    def _restic(self, access: RepositoryAccess) -> Restic:
+        """The credentials to be stored must suffice, without the rest of this command's environment."""
+        return Restic(access, None, self._report, environment=storage_variables.unattended_environment(os.environ))
+
     def _open_repository(self, access: RepositoryAccess, create: bool) -> Catalog:
-        """Checks that the credentials to be stored suffice, without the rest of this command's environment."""
-        restic = Restic(access, None, self._report, environment=storage_variables.unattended_environment(os.environ))
+        restic = self._restic(access)
         repository_check.require_mounts(self._layout, access)
-        return Catalog.parse(str(access), restic.snapshots(create=create))
+        try:
+            if create:
+                return Catalog.parse(
+                    str(access), repository_keys.read_or_create(restic, restic.snapshots, self._report)
+                )
+            return Catalog.parse(str(access), restic.snapshots())
+        except ResticError as error:
+            if error.is_wrong_password:
+                raise CommandError(f"{error}; to change its password, run {_CHANGE_COMMAND}") from error
+            raise
+
+    def _check_workers(self, access: RepositoryAccess, catalog: Catalog) -> None:
+        """Raises CommandError unless the password also opens the repositories of all workers."""
+        current, locked = run(self._layout, self._report, schedule.worker_names), []
+        for worker in repository_keys.find_workers(access, catalog.manifests(), current, self._report):
+            try:
+                if not repository_keys.opens(self._restic(access.for_worker(worker))):
+                    locked.append(worker)
+            except ResticError as error:
+                if not error.is_missing_repository:
+                    raise
+        if locked:
+            raise CommandError(
+                f"nothing was changed, since this password opens {access}, but not the backups of worker "
+                f"{', '.join(locked)}; run {_CHANGE_COMMAND}, which gives it to all repositories"
+            )
 
     def _expired_by(self, planned: StoredSchedule, catalog: Catalog) -> list[Manifest]:
         cluster_id = cluster_id_of(self._layout)

@@ -30,6 +30,7 @@ ASKED_FOR = {
     "SKIFF_TEST_HELD_VOLUMES": "test_held_volumes.py",
     "SKIFF_TEST_LOST_VOLUMES": "test_lost_volumes.py",
     "SKIFF_TEST_CLUSTER_BACKUPS": "test_cluster_backups.py",
+    "SKIFF_TEST_BACKUP_PASSWORD": "test_backup_password.py",
     "SKIFF_TEST_BACKUP_MANIFESTS": "test_backup_manifests.py",
     "SKIFF_TEST_BACKUP_READERS": "test_backup_readers.py",
     "SKIFF_TEST_RESTORES": "test_restores.py",

@@ -26,6 +26,7 @@ from skiff.node.health import pool as health
 from skiff.node.host import storage_checks
 from skiff.sized_volumes import loop_devices, pool_file, provisioning, xfs
 from skiff.sized_volumes.pool import Pool, PoolFullError, reserved_bytes
+from skiff.storage.repository_keys import read_or_create
 from tests.support.file_trees import describe
 from tests.support.waiting import eventually
 
@@ -300,7 +301,7 @@ def test_a_backup_does_not_pass_off_the_link_as_the_files_that_are_imported_mean
 
     expected = plain_files(pool.store.directory / A)
     restic = Restic(RepositoryAccess(str(layout.state / "repository"), "password"), None, print)
-    restic.snapshots(create=True)
+    read_or_create(restic, restic.snapshots, print)
     back_up = restic.backup
     monkeypatch.setattr(restic, "backup", import_first)
     uploader = VolumeUploader(

@@ -17,6 +17,7 @@ from skiff.backup import file_move_journal, restic
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
+from skiff.storage.repository_keys import read_or_create
 from tests.e2e.cluster import eventually, need
 from tests.support.file_trees import describe
 
@@ -54,6 +55,10 @@ def stub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Stub:
         monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=":")
 
     return install
+
+
+def create(store: Restic) -> None:
+    read_or_create(store, store.snapshots, print)
 
 
 def repository(directory: Path, location: str = "") -> Restic:
@@ -154,7 +159,7 @@ def test_real_programs_preserve_everything(volumes: Path, tmp_path: Path) -> Non
     linked = tmp_path / "link"  # to another disk, say
     linked.symlink_to(tmp_path)
     store = repository(linked)
-    store.snapshots(create=True)
+    create(store)
     snapshot, error = store.backup(linked / volumes.name, ["pvc-a"], "a", [])
     assert not error
     store.restore(snapshot, ["pvc-a"], linked / "restored")
@@ -166,7 +171,7 @@ def test_only_our_own_dead_lock_is_removed(volumes: Path, tmp_path: Path, monkey
     monkeypatch.setattr(restic, "LOCK_ATTEMPTS", 2)
     monkeypatch.setattr(restic, "LOCK_PAUSE_SECONDS", 0)
     store = repository(tmp_path)
-    store.snapshots(create=True)
+    create(store)
     snapshot, _ = store.backup(volumes, ["pvc-b"], "a", [])
 
     def locks() -> set[str]:
@@ -209,7 +214,7 @@ os._exit(main())"""
 def test_a_volume_that_is_a_device_is_not_restored(volumes: Path, tmp_path: Path) -> None:
     os.mknod(volumes / "pvc-c", stat.S_IFBLK, os.makedev(60, 0))  # reserved for local use, so it has no driver
     store = repository(tmp_path)
-    store.snapshots(create=True)
+    create(store)
     snapshot, _ = store.backup(volumes, ["pvc-c"], "a", [])
     with pytest.raises(ResticError, match="special file"):
         store.restore(snapshot, ["pvc-c"], tmp_path / "restored")
@@ -226,5 +231,5 @@ def test_a_link_on_the_storage_creates_nothing_on_the_host(
     (tmp_path / link).parent.mkdir(exist_ok=True)
     (tmp_path / link).symlink_to(tmp_path / destination)
     with pytest.raises((ResticError, OSError)):
-        (opened or Restic(access, None, print)).snapshots(create=True)
+        create(opened or Restic(access, None, print))
     assert os.listdir(tmp_path / "host") == ["marker"]

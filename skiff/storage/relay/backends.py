@@ -11,7 +11,7 @@ import stat
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Protocol
@@ -163,9 +163,43 @@ class RestBackend:
         self._request("DELETE", "locks", name)
 
 
+def needs_rclone(access: RepositoryAccess) -> bool:
+    return not access.location.startswith(("/", "rest:"))
+
+
 def lacks_rclone(access: RepositoryAccess) -> bool:
     """Returns whether a relay to this repository needs rclone, and that is not installed."""
-    return not access.location.startswith(("/", "rest:")) and shutil.which("rclone") is None
+    return needs_rclone(access) and shutil.which("rclone") is None
+
+
+def can_list_directories(access: RepositoryAccess) -> bool:
+    return not (access.location.startswith("rest:") or lacks_rclone(access))
+
+
+def list_directories(access: RepositoryAccess) -> Sequence[str] | None:
+    """Returns the names in a repository's top directory, or None if it cannot. Raises CommandError, OSError."""
+    if directory := access.directory():
+        return os.listdir(directory)
+    if not can_list_directories(access):
+        return None
+    remote, environment = _rclone_remote(access)
+    command = "rclone", "lsf", "--dirs-only", "--dir-slash=false", remote
+    try:
+        result = subprocesses.run(
+            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, timeout=CONNECT_SECONDS
+        )
+    except subprocess.TimeoutExpired:
+        raise CommandError(f"rclone cannot list {access}: it timed out") from None
+    if result.returncode:
+        reason = restic_output.last_lines(result.stderr.decode(errors="replace"))
+        raise CommandError(f"rclone cannot list {access}: {reason}")
+    return result.stdout.decode(errors="replace").splitlines()
+
+
+def _rclone_remote(access: RepositoryAccess) -> tuple[str, dict[str, str]]:
+    """Returns rclone's name for a repository, and its whole environment."""
+    remote, options = rclone_remotes.translate(access.location, access.environment)
+    return remote, {**storage_variables.unattended_environment(os.environ), **access.environment, **options}
 
 
 @contextmanager
@@ -209,9 +243,8 @@ def _rest_client(url: str, variables: Mapping[str, str]) -> httpx.Client:
 
 @contextmanager
 def _serve_with_rclone(access: RepositoryAccess) -> Iterator[Backend]:
-    remote, options = rclone_remotes.translate(access.location, access.environment)
+    remote, environment = _rclone_remote(access)
     password = secrets.token_hex()
-    environment = {**storage_variables.unattended_environment(os.environ), **access.environment, **options}
     environment |= {"RCLONE_USER": "skiff", "RCLONE_PASS": password}
     command = "rclone", "serve", "restic", "--append-only", "--cache-objects=false", "--addr=127.0.0.1:0", remote
     with (

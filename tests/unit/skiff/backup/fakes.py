@@ -57,8 +57,11 @@ class FakeRestic:
         self.check = Mock(return_value=Damage())
         self.repair = Mock()
 
-    def snapshots(self, create: bool = False) -> list[Obj]:
+    def snapshots(self) -> list[Obj]:
         return list(self.listing)
+
+    def key(self) -> bytes:
+        return b"{}"
 
     def backup(
         self,
@@ -180,6 +183,7 @@ class FakeNode(LocalCluster):
         monkeypatch.setattr(NodeBackups, "_restic", lambda _, to, is_relayed: nullcontext(self.repositories[str(to)]))
         monkeypatch.setattr(receiver, "sync_filesystem", lambda _: None)
         monkeypatch.setattr(backends, "lacks_rclone", lambda _: False)
+        monkeypatch.setattr(backends, "list_directories", lambda _: [Path(each).name for each in self.repositories])
         monkeypatch.setattr(worker_passwords, "derive", lambda _, node: f"skiff-worker:{node}:{'0' * 64}")
         for name, claim in self.claims.items():
             self.add_volume(name, claim, "a")

@@ -4,12 +4,14 @@ import itertools
 import os
 import sys
 from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pytest
 
 from skiff.backup import restic
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.node.sandbox import volume_access
+from skiff.storage.repository_keys import RepositoryKeys, read_or_create
 from tests.support.waiting import eventually
 
 NO_BUCKET = "Stat: The specified bucket does not exist"
@@ -58,14 +60,20 @@ def test_the_error_is_that_of_the_last_attempt(cause: str) -> None:
 
 
 def test_a_repository_is_created_although_its_bucket_is_missing(tmp_path: Path) -> None:
-    assert client(retries(NO_BUCKET)).snapshots(create=True) == []
+    storage = client(retries(NO_BUCKET))
+    with pytest.raises(ResticError) as missing:
+        storage.snapshots()
+    read = Mock(side_effect=[missing.value, []])
+    with patch.object(RepositoryKeys, "_complete_creation"):  # the script has no keys
+        assert read_or_create(storage, read, print) == []
     assert (tmp_path / "created").exists()
 
 
 @pytest.mark.parametrize("cause", [UNKNOWN_KEY, "Stat: Access Denied.", "Stat: 503 Service Unavailable"])
 def test_no_repository_is_created_where_one_may_exist(tmp_path: Path, cause: str) -> None:
+    storage = client(retries(cause))
     with pytest.raises(ResticError, match=cause):
-        client(retries(cause)).snapshots(create=True)
+        read_or_create(storage, storage.snapshots, print)
     assert not (tmp_path / "created").exists()
 
 

@@ -70,7 +70,7 @@ class MemoryRestic:
     def backup(self, directory: Path, names: Sequence[str], host: str, tags: Sequence[str], quiet: bool) -> None:
         self.add(host, tags, {})
 
-    def snapshots(self, create: bool = False) -> list[Obj]:
+    def snapshots(self) -> list[Obj]:
         """Their order says nothing about their age."""
         return [self._snapshots[identifier] for identifier in sorted(self._snapshots)]
 

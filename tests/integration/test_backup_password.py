@@ -1,0 +1,148 @@
+"""Creates repositories and changes their password with the real restic, which also judges the keys.
+
+The cluster's API is in memory. tests/unit/skiff/storage/test_password_change.py has the interruptions.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+from contextlib import nullcontext
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from contracts.volumes import VOLUMES
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
+from skiff.backup import worker_passwords
+from skiff.backup.capture import scan
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.restic_keys import KeyCommands
+from skiff.node.sandbox import volume_access
+from skiff.storage import key_files, node_parts, repository_keys
+from skiff.storage.agent.backups import NodeBackups
+from skiff.storage.relay import backends
+from tests.support.restic_repository import create_repository
+from tests.unit.skiff.backup.fakes import persistent_volume
+from tests.unit.skiff.backup.local_cluster import LocalCluster
+
+pytestmark = [pytest.mark.skipif(not shutil.which("restic"), reason="needs restic"), pytest.mark.timeout(300)]
+OLD, NEW = "old-marker", "new-marker"
+STRONG, CHEAP = (32_768, 8, 3), (256, 1, 1)
+
+
+def restic(directory: Path, password: str, *words: str, stdin: str = "") -> bool:
+    """Returns whether restic has succeeded."""
+    command, variables = ["restic", "--no-cache", f"--repo={directory}", *words], {"RESTIC_PASSWORD": password}
+    return not subprocess.run(command, env=os.environ | variables, input=stdin.encode(), check=False).returncode
+
+
+def costs(directory: Path) -> list[tuple[int, int, int]]:
+    keys = [json.loads(file.read_text()) for file in (directory / "keys").iterdir()]
+    return sorted((key["N"], key["r"], key["p"]) for key in keys)
+
+
+class Site(LocalCluster):
+    """Has the worker w with the PVC far/db, whose restic writes to the repository without a relay."""
+
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.main, self.worker = directory / "repository", directory / "repository/worker-w"
+        super().__init__(directory, monkeypatch, RepositoryAccess(str(self.main), OLD))
+        store = LocalPathVolumeStore(self.add_node("w").default_volumes)
+        (store.directory / "pvc-1").mkdir(parents=True)
+        (store.directory / "pvc-1/file").write_text("saved")
+        store.record_claim("pvc-1", ClaimRecord("far", "db"))
+        volume = persistent_volume("pvc-1", "far/db", "w")
+        volume["spec"]["claimRef"]["uid"] = "claim"
+        self.api.add(VOLUMES, volume)
+        self.old, self.new = directory / "old", directory / "new"
+        self.old.write_text(OLD)
+        self.new.write_text(NEW)
+        monkeypatch.setattr(scan, "SETTLE_NS", 0)
+        monkeypatch.setattr(node_parts, "relay", lambda *_: nullcontext())
+        monkeypatch.setattr(NodeBackups, "_restic", lambda _, to, is_relayed: nullcontext(Restic(to, None, print)))
+
+    def schedule_with_cheap_keys(self) -> None:
+        create_repository(self.main, OLD)
+        create_repository(self.worker, worker_passwords.derive(OLD, "w"))
+        self.skiff(f"backup schedule set --repository={self.main} --password-file={self.old}")
+
+    def extract(self, password_file: Path) -> str:
+        target = self.directory / "extracted"
+        self.skiff(f"backup extract far/db file {target} --repository={self.main} --password-file={password_file}")
+        return target.read_text()
+
+
+@pytest.fixture
+def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
+    if "SKIFF_TEST_BACKUP" not in os.environ:  # confining each command would triple the time
+        monkeypatch.setattr(volume_access, "_cannot_have_tenants", lambda: True)
+    return Site(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def cheap_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With the real cost, each command would take half a second."""
+    for module in (key_files, worker_passwords):
+        for name, value in zip(("SCRYPT_N", "SCRYPT_R", "SCRYPT_P"), CHEAP, strict=True):
+            monkeypatch.setattr(module, name, value)
+
+
+def test_new_repositories_have_one_key_of_a_fixed_cost(site: Site) -> None:
+    site.skiff(f"backup schedule set --repository={site.main} --password-file={site.old}")
+    assert costs(site.main) == costs(site.worker) == [STRONG]
+    assert restic(site.main, OLD, "check")
+
+
+@pytest.mark.usefixtures("cheap_keys")
+def test_a_password_that_restic_gave_only_the_main_repository_is_rejected_and_then_completed(site: Site) -> None:
+    site.schedule_with_cheap_keys()
+    assert restic(site.main, OLD, "key", "passwd", f"--new-password-file={site.new}")
+    assert "worker w;" in site.skiff(f"backup schedule set --password-file={site.new}", 1)
+    site.skiff(f"backup change-password --new-password-file={site.new}")
+    assert site.extract(site.new) == "saved"
+    assert (len(costs(site.main)), costs(site.worker)) == (1, [CHEAP])
+
+
+@pytest.mark.usefixtures("cheap_keys")
+def test_only_the_keys_of_the_old_password_are_removed_also_for_a_removed_worker(site: Site) -> None:
+    site.schedule_with_cheap_keys()
+    site.api.objects["nodes"].pop()
+    old_worker = worker_passwords.derive(OLD, "w")
+    assert restic(site.main, OLD, "key", "add", stdin=OLD)
+    assert restic(site.main, OLD, "key", "add", "--user=owner", stdin="the owner's")
+    assert restic(site.worker, old_worker, "key", "add", "--user=worker", stdin="the worker's")
+    output = site.skiff(f"backup change-password --new-password-file={site.new}")
+    assert (output.count("remains"), "(owner@" in output, "(worker@" in output) == (2, True, True)
+    assert [restic(site.main, password, "snapshots") for password in (OLD, "the owner's")] == [False, True]
+    assert [restic(site.worker, password, "snapshots") for password in (old_worker, "the worker's")] == [False, True]
+    assert site.extract(site.new) == "saved"
+
+
+@pytest.mark.usefixtures("cheap_keys")
+def test_a_weak_key_of_the_same_password_is_replaced(site: Site) -> None:
+    create_repository(site.main, OLD)
+    site.skiff(f"backup change-password --repository={site.main} --new-password-file={site.old}")
+    assert costs(site.main) == [CHEAP]
+    assert restic(site.main, OLD, "check")
+
+
+def test_without_rclone_restic_adds_the_key(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    password = "two\nlines"  # as from `openssl rand -base64 64`
+    client = Restic(RepositoryAccess(str(site.main), password), None, print)
+    with monkeypatch.context() as remote:
+        remote.setattr(backends, "needs_rclone", lambda _: True)
+        remote.setattr(backends, "connect", Mock(side_effect=OSError("rclone is not installed")))
+        assert repository_keys.read_or_create(client, client.snapshots, print) == []
+    assert len(costs(site.main)) == 1
+    assert restic(site.main, password, "snapshots")
+
+
+@pytest.mark.usefixtures("cheap_keys")
+def test_an_interrupted_creation_is_completed(site: Site) -> None:
+    client = Restic(site.access, None, print)
+    KeyCommands(client, worker_passwords.derive_initial(OLD), print).init()
+    assert not restic(site.main, OLD, "snapshots"), "the key that restic has chosen is not the real password's"
+    assert repository_keys.read_or_create(client, client.snapshots, print) == []
+    assert costs(site.main) == [CHEAP]

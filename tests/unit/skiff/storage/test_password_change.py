@@ -53,7 +53,7 @@ class Storage(FakeRestic):
 
     def add(self, password: str, is_weak: bool = False) -> str:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(key_files, "SCRYPT_N", key_files.SCRYPT_N >> is_weak)
+            patch.setattr(key_files, "SCRYPT_N", worker_passwords.SCRYPT_N >> is_weak)
             content = key_files.create(b"{}", password, os.urandom(64), os.urandom(16), "2026-01-01T00:00:00Z", "host")
         self.keys[name := hashlib.sha256(content).hexdigest()] = content
         return name

@@ -317,7 +317,7 @@ def test_a_repository_that_no_known_password_opens_stops_the_change_before_it_be
 
 def test_an_abandoned_change_to_a_second_password_of_the_owner_keeps_its_key(site: Site) -> None:
     site.add_key("", OWNERS)
-    site.steps_left = 1
+    site.steps_left = 2
     with pytest.raises(Killed):
         site.change(OWNERS)
     site.change(NEW)

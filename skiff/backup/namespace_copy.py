@@ -90,9 +90,8 @@ def plan(objects: Sequence[SavedObject], old: str, new: str, include: Collection
             pairs.append((saved, _stop_if_needed(renamed(saved, old, new), original, result)))
     unknown = set(include)
     for saved, copy in pairs:
-        names = {saved.resource, str(saved)}
-        unknown -= names
-        if (reason := _reason_to_leave_out(saved, original, result.stopped)) and names.isdisjoint(include):
+        unknown -= {saved.resource, str(saved)}
+        if (reason := _reason_to_leave_out(saved, original, result.stopped)) and not saved.is_named_by(include):
             result.left_out.append(LeftOut(copy, reason))
         else:
             result.sources.append(saved)

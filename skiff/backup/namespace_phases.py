@@ -1,5 +1,6 @@
 """The phases of `skiff restore --namespace` and `--pvc` that concern API objects; see `restore_phases`."""
 
+import hashlib
 from functools import partial
 
 from component_base.clock import SystemClock
@@ -7,8 +8,9 @@ from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.local_path_volumes import node_affinity_for
 from contracts.volume_records import VolumeRecord
+from diagnostics.why.objects import field
 from kubeclient.paths import path_segment
-from kubeclient.rest import RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.local_path_store import (
     ClaimRecord,
     LocalPathVolumeStore,
@@ -31,8 +33,10 @@ from skiff.backup import (
     restore_source,
     rollback_progress,
     served_versions,
+    widened_access,
 )
-from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
+from skiff.backup.archive import STORE
+from skiff.backup.namespace_restore_plan import CREATED_BY_RESTORE, VOLUMES, SavedObject
 from skiff.backup.restore_context import RestoreContext, SavedVolume
 from skiff.errors import CommandError
 from skiff.manifests.lock import lock_manifests
@@ -110,11 +114,11 @@ async def _add_cluster_objects(context: RestoreContext, client: RestClient) -> N
     """Adds the cluster-scoped objects of --include, and names the other missing ones."""
     include, objects = set(context.options.include), context.objects
     needed = cluster_dependencies.others(objects, context.stored_objects, context.options.namespace)
-    if unknown := include.difference(*({saved.resource, str(saved)} for saved in needed)):
+    if unknown := include.difference(*({saved.resource, str(saved)} for saved in (*needed, *objects))):
         raise CommandError(
             f"--include: the namespace needs no {min(unknown)!r}; a restore without it lists what it needs"
         )
-    wanted = [saved for saved in needed if not include.isdisjoint({saved.resource, str(saved)})]
+    wanted = [saved for saved in needed if saved.is_named_by(include)]
     # A webhook whose pods do not run yet would deny the rest. Pods, on the other hand, need their permissions.
     last = [saved for saved in wanted if saved.resource.endswith("registration.k8s.io")]
     index = next((index for index, saved in enumerate(objects) if saved.needs_restrictions), len(objects))
@@ -203,6 +207,95 @@ def check_conflicts(context: RestoreContext) -> None:
         accept_labels = context.options.accept_namespace_labels
         check = partial(namespace_restore.check_conflicts, context.objects, accept_labels=accept_labels)
         inventory.call_api(config, context.layout, check)
+        inventory.call_api(config, context.layout, partial(_find_withheld, context))
+
+
+def _restores_namespace(context: RestoreContext) -> bool:
+    """Returns whether the restore creates a namespace's objects, as opposed to only a PVC or only volumes."""
+    return not (context.options.claim or context.options.volumes_only)
+
+
+def _restore_id(context: RestoreContext) -> str:
+    """Identifies the backup and the namespace in it. A backup file has no ID, so its digest stands in."""
+    if context.manifest is not None:
+        return f"{context.manifest.id}/{context.options.namespace}"
+    with (context.backup.directory / STORE).open("rb") as file:
+        return f"{hashlib.file_digest(file, 'sha256').hexdigest()}/{context.options.namespace}"
+
+
+async def _find_withheld(context: RestoreContext, client: RestClient) -> dict[str, str]:
+    """Returns why each missing object that would widen access is left out, by RESOURCE/NAME.
+
+    Nothing can have been revoked in a namespace that this restore creates, or that its interrupted run has created.
+    Raises CommandError if the restored pods would not be isolated without a NetworkPolicy that is left out.
+    """
+    if not _restores_namespace(context):
+        return {}
+    namespace = await client.find(context.objects[0].path)
+    if namespace is None:
+        return {}
+    if field(namespace, "metadata.annotations", {}).get(CREATED_BY_RESTORE) == _restore_id(context):
+        return {}
+    missing, live = await namespace_restore.read_access_control(context.objects, client)
+    # The existing objects stay as they are, so only their present content counts.
+    found = widened_access.find(missing, live, context.options.include)
+    created = [saved for saved in missing if str(saved) not in found]
+    for policy in (saved for saved in missing if str(saved) in found):
+        if exposed := widened_access.unisolated_workloads(policy, created, [*live, *created]):
+            raise CommandError(
+                f"{policy} has been deleted, and {found[str(policy)].reason}. Without it, however, the pods of "
+                f"{exposed[0]} would not be isolated. Pass `{shell_command('--include', policy)}`, or first create a "
+                "NetworkPolicy that isolates these pods in the same directions"
+            )
+    return {name: widening.reason for name, widening in found.items()}
+
+
+def _describe_withheld(withheld: dict[str, str]) -> str:
+    flags = shell_command("--keep-volumes", *(f"--include={name}" for name in withheld))
+    lines = ["these objects were left out, since they would give back access in a namespace that already existed:"]
+    lines += [escape_control_chars(f"{name}: {reason}") for name, reason in withheld.items()]
+    lines.append(f"To create them, restore again with `{flags}`, or with only those that you still want")
+    return "\n    ".join(lines)
+
+
+async def _create(context: RestoreContext, client: RestClient) -> list[str]:
+    """Creates the missing objects, except those that would widen access. Returns the problems."""
+    options, objects = context.options, context.objects
+    withheld = await _find_withheld(context, client)
+    if _restores_namespace(context):
+        annotations = objects[0].body["metadata"].setdefault("annotations", {})
+        annotations.pop(CREATED_BY_RESTORE, None)  # the backup may have been taken during a restore
+        if await client.find(objects[0].path) is None:
+            annotations[CREATED_BY_RESTORE] = _restore_id(context)
+    later = [saved for saved in objects if str(saved) in withheld]
+    if context.copy:
+        later += [entry.copy for entry in context.copy.left_out]
+    problems = await namespace_restore.create(
+        objects,
+        SystemClock(),
+        context.report,
+        client,
+        accept_labels=options.accept_namespace_labels,
+        left_out={saved.body["metadata"]["uid"] for saved in later},
+        withheld=withheld,
+        is_copy=bool(options.new_name),
+    )
+    if _restores_namespace(context):
+        await _unmark_namespace(context, client)
+    if withheld:
+        problems.append(_describe_withheld(withheld))
+    return problems
+
+
+async def _unmark_namespace(context: RestoreContext, client: RestClient) -> None:
+    """Removes CREATED_BY_RESTORE once all credentials and grants exist, so that those revoked later stay so."""
+    path = context.objects[0].path
+    mark = field(await client.find(path), "metadata.annotations", {}).get(CREATED_BY_RESTORE)
+    if mark is None:
+        return
+    missing, live = await namespace_restore.read_access_control(context.objects, client)
+    if mark != _restore_id(context) or not widened_access.find(missing, live, ()):
+        await client.patch(path, {"metadata": {"annotations": {CREATED_BY_RESTORE: None}}}, MERGE_PATCH)
 
 
 def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
@@ -226,12 +319,7 @@ def create_objects(context: RestoreContext) -> None:
                 context.problems.append(f"{title} is restored, but its pods wait for `skiff up --pool-size` here")
         else:
             context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
-    accept = context.options.accept_namespace_labels
-    create = partial(namespace_restore.create, context.objects, SystemClock(), context.report, accept_labels=accept)
-    left_out = {entry.copy.body["metadata"]["uid"] for entry in context.copy.left_out} if context.copy else set()
-    context.problems += inventory.call_api(
-        config, context.layout, partial(create, left_out=left_out, is_copy=bool(context.options.new_name))
-    )
+    context.problems += inventory.call_api(config, context.layout, partial(_create, context))
     if context.copy:
         explain = partial(copy_report.explain, context.copy, context.report)
         context.problems += inventory.call_api(config, context.layout, explain)

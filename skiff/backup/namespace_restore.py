@@ -5,7 +5,7 @@ created while all restrictions of the namespace are in force.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import suppress
 
 from apimachinery import Obj
@@ -19,7 +19,14 @@ from etcd_raft.entry import snapshot_items
 from kubeclient.discovery import DiscoveryCache
 from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup import cluster_dependencies, inventory, namespace_restore_plan, object_differences, workload_state
+from skiff.backup import (
+    cluster_dependencies,
+    inventory,
+    namespace_restore_plan,
+    object_differences,
+    widened_access,
+    workload_state,
+)
 from skiff.backup.archive import STORE
 from skiff.backup.copy_hazards import has_own_load_balancer_ip
 from skiff.backup.namespace_restore_plan import CLAIMS, INGRESSES, OWNERS_PENDING, VOLUMES, SavedObject
@@ -127,6 +134,31 @@ def _check_same_volume(saved: SavedObject, live: Obj) -> None:
         )
 
 
+async def read_access_control(
+    objects: Sequence[SavedObject], client: RestClient
+) -> tuple[list[SavedObject], list[SavedObject]]:
+    """Returns the arguments of `widened_access.find`: those of `objects` that may be missing, and the live objects.
+
+    The first of `objects` is the Namespace. An object that is being deleted counts as missing.
+    """
+    namespace = objects[0].name
+    collections = {
+        "pods": f"/api/v1/namespaces/{namespace}/pods",
+        INGRESSES: f"/apis/networking.k8s.io/v1/namespaces/{namespace}/ingresses",
+        widened_access.NETWORK_POLICIES: f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies",
+    }
+    for saved in objects:
+        if saved.namespace and widened_access.is_relevant(saved.resource):
+            collections[saved.resource] = saved.collection
+    live = []
+    for resource, path in collections.items():
+        with tolerate(404):  # the restore creates its CRD
+            items = (await client.get(path))["items"]
+            live += [SavedObject(resource, body) for body in items if not body["metadata"].get("deletionTimestamp")]
+    present = set(map(str, live))
+    return [saved for saved in objects if str(saved) not in present], live
+
+
 async def report_differences(objects: Sequence[SavedObject], report: Callable[[str], None], client: RestClient) -> bool:
     """Names the existing objects in the namespace that differ from the backup. Returns whether there are any."""
     has_any = False
@@ -160,17 +192,20 @@ async def create(
     *,
     accept_labels: bool = False,
     left_out: Set[str] = frozenset(),
+    withheld: Collection[str] = (),
     is_copy: bool = False,
 ) -> list[str]:
     """Creates the missing objects. Returns a message for each that could not be restored.
 
     `left_out` has the saved UIDs of objects that a later run may add. Their dependents are reconnected then.
+    `withheld` has the RESOURCE/NAME of those among `objects` that must not be created.
     A copy gets neither the original's addresses, nor its field managers, nor owners outside of the namespace.
     """
     objects = objects if is_copy else await _prefer_saved_addresses(objects, client)
     live: dict[str, Obj] = {}
     errors: dict[str, str] = {}
     protected = {saved.path for saved in objects if saved.resource == INGRESSES and not saved.is_open_ingress}
+    objects = [saved for saved in objects if str(saved) not in withheld]
     incomplete: list[str] = []
     for attempt, pause in enumerate(RETRY_DELAYS, 1):
         await clock.sleep(pause)

@@ -3,7 +3,7 @@
 import copy
 import re
 import uuid
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -29,6 +29,9 @@ TEMPLATE_PATHS = {
 }
 #: Marks an object whose owner references are still to be restored.
 OWNERS_PENDING = "backup.skiff.dev/owners-pending"
+#: Marks a Namespace that a restore has created, and not yet given its credentials and grants. The value has the ID
+#: of the backup, so that only a repetition of that restore continues.
+CREATED_BY_RESTORE = "backup.skiff.dev/created-by-restore"
 #: The ResourceQuota that keeps a namespace's pods stopped during `skiff rollback`.
 ROLLBACK_QUOTA = "skiff-rollback"
 _TRANSIENT = {"events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io"}
@@ -120,6 +123,10 @@ class SavedObject:
         """Whether it is an Ingress without access control, which would also serve the paths of a missing one."""
         annotations = self.body["metadata"].get("annotations") or {}
         return self.resource == INGRESSES and not any(restricts_access(*item) for item in annotations.items())
+
+    def is_named_by(self, include: Collection[str]) -> bool:
+        """Returns whether the values of --include have its RESOURCE or RESOURCE/NAME."""
+        return self.resource in include or str(self) in include
 
     def copy(self) -> "SavedObject":
         """Returns it with a body of its own. The API accepts objects too deep for deepcopy."""

@@ -42,6 +42,12 @@ MAX_SUGGESTED = 5
 @click.option(
     "--host-path", "paths", multiple=True, metavar="[NODE:]DIRECTORY", help="Confirm its restore. Repeatable."
 )
+@click.option(
+    "--include",
+    multiple=True,
+    metavar="RESOURCE[/NAME]",
+    help="Also take back these credentials, permissions or restrictions, which the plan lists as left out. Repeatable.",
+)
 @click.option("--sync-paused", is_flag=True, help="You have paused the manifests or GitOps that would undo this.")
 @click.option("--dry-run", is_flag=True, help="Only print the plan.")
 @TIMEOUT
@@ -54,8 +60,9 @@ def rollback(namespace: str, snapshot: str | None, state_dir: Path, paths: Seque
     """Take a namespace's objects, Helm's records and its volumes back together, as after a failed upgrade.
 
     Run this on a control-plane node. It prints its plan, stops the namespace's pods, and saves the present state as a
-    backup; a rollback to that one undoes it. If it is interrupted, run it again. Restrictions, permissions and newer
-    PVCs stay as they are. Exit code 3 means that something which ran at the time of the backup does not run again.
+    backup; a rollback to that one undoes it. If it is interrupted, run it again. Newer PVCs stay, and so do the
+    present credentials, permissions and restrictions unless --include names them. Exit code 3 means that something
+    which ran at the time of the backup does not run again.
     """
     if dns1123_label(namespace):
         fail(f"--namespace: {namespace!r} is not a valid namespace", 2)
@@ -73,6 +80,7 @@ def rollback(namespace: str, snapshot: str | None, state_dir: Path, paths: Seque
             snapshot=manifest.id,
             namespace=namespace,
             skip_volumes=[f"{config.node_name}:{n}" if n.startswith("/") else n for n in flags["skip_volumes"]],
+            include=flags["include"],
             overwrite=True,
             timeout=flags["timeout"],
         )

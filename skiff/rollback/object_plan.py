@@ -1,6 +1,6 @@
 """Decides what a rollback does with each object of a namespace. Pure."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -8,14 +8,15 @@ from apimachinery import Obj
 from apimachinery.patch import merge_patch
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from diagnostics.why.objects import field
-from skiff.backup import object_differences, workload_state
+from skiff.backup import object_differences, widened_access, workload_state
 from skiff.backup.copy_hazards import has_own_load_balancer_ip
 from skiff.backup.copy_ownership import helm_release
 from skiff.backup.namespace_copy import stop_patch
 from skiff.backup.namespace_restore import FIELD_MANAGER, PROGRESS_PENDING
-from skiff.backup.namespace_restore_plan import CLAIMS, INGRESSES, SavedObject, manifest_for_restore, select
+from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject, manifest_for_restore, select
 from skiff.backup.object_differences import ASSIGNED_FIELDS, VOLATILE_ANNOTATIONS
 from skiff.backup.restore_outcome import load_balancer_ips
+from skiff.backup.widened_access import Widening
 
 JOBS = "jobs.batch"
 #: By the label or annotation that it puts on its objects.
@@ -35,6 +36,8 @@ class Action(StrEnum):
     DELETE = "delete"
     STOP = "leave stopped"
     KEEP = "keep"
+    #: As KEEP, but --include would take it back.
+    WITHHOLD = "leave out"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,32 +47,62 @@ class Step:
     subject: SavedObject
     reason: str = ""
     live: Obj | None = None
+    #: Whether the object's restrictions stay while its other fields are reverted.
+    is_partial: bool = False
+
+    @property
+    def is_change(self) -> bool:
+        return self.action not in (Action.KEEP, Action.WITHHOLD)
 
     def __str__(self) -> str:
         return f"{self.action} {self.subject}" + (f": {self.reason}" if self.reason else "")
 
 
-def is_protected(saved: SavedObject) -> bool:
-    """Returns whether an object restricts the namespace or grants access to it. Those may have been tightened."""
-    if saved.resource == "secrets":  # created again, it would get the very token that its deletion has revoked
-        return bool(saved.body.get("type") == "kubernetes.io/service-account-token")
-    is_grant = saved.resource == "referencegrants.gateway.networking.k8s.io"
-    return is_grant or saved.is_restriction or saved.resource.endswith(".rbac.authorization.k8s.io")
+def _withheld(
+    saved: Sequence[SavedObject], live: Sequence[SavedObject], include: Collection[str]
+) -> dict[str, Widening]:
+    """Returns what a rollback must not write as it was saved, by RESOURCE/NAME.
+
+    Besides what would widen access, these are all restrictions: an earlier quota could keep the pods from starting.
+    """
+    found = widened_access.find(saved, live, include)
+    for obj in saved:
+        if obj.namespace and obj.is_restriction and not obj.is_named_by(include):
+            found.setdefault(str(obj), Widening("it is a restriction"))
+    return found
+
+
+def staying_deleted(saved: Sequence[SavedObject], live: Sequence[SavedObject], include: Collection[str]) -> set[str]:
+    """Returns the RESOURCE/NAME of the saved objects that are gone or being deleted, and must not be created again."""
+    remaining = [obj for obj in live if not field(obj.body, "metadata.deletionTimestamp")]
+    return _withheld(saved, remaining, include).keys() - map(str, remaining)
 
 
 def plan(
-    saved: Sequence[SavedObject], live: Sequence[SavedObject], uses_restored_data: Callable[[SavedObject], bool]
+    saved: Sequence[SavedObject],
+    live: Sequence[SavedObject],
+    uses_restored_data: Callable[[SavedObject], bool],
+    include: Collection[str] = (),
 ) -> list[Step]:
-    """Returns the steps in their order. `saved` is from `select`, and `live` has all objects in the namespace."""
+    """Returns the steps in their order. `saved` is from `select`, and `live` has all objects in the namespace.
+
+    `include` has the RESOURCE or RESOURCE/NAME of restrictions, permissions and credentials that go back, too.
+    """
     wanted = {str(obj): obj for obj in saved if obj.namespace}
     selected = select(live, saved[0].name)  # with their dependents
     present = {str(obj): obj for obj in (*live, *selected)}
-    steps = list(filter(None, (_step_for_saved(obj, present.get(key)) for key, obj in wanted.items())))
+    withheld = _withheld(saved, live, include)
+    steps = []
+    for key, obj in wanted.items():
+        if key in withheld:
+            steps += _steps_for_withheld(obj, present.get(key), withheld[key])
+        elif step := _step_for_saved(obj, present.get(key)):
+            steps.append(step)
     releases = set(map(helm_release, saved)) - {""}
     for obj in selected:
         if str(obj) not in wanted:
             steps.append(_step_for_newer(obj, releases, uses_restored_data))
-    changed = {step.live["metadata"]["uid"] for step in steps if step.live and step.action != Action.KEEP}
+    changed = {step.live["metadata"]["uid"] for step in steps if step.live and step.is_change}
     # A run keeps its template when its CronJob is reverted, as by `helm rollback` or an interrupted rollback.
     other_runs = {str(run) for obj in selected if str(obj) in wanted for run in _other_versions(wanted[str(obj)], obj)}
     for job in (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body)):
@@ -111,19 +144,31 @@ def _revision(obj: SavedObject) -> str | None:
     return field(obj.body, "metadata.annotations", {}).get("deployment.kubernetes.io/revision")
 
 
+def _steps_for_withheld(saved: SavedObject, live: SavedObject | None, widening: Widening) -> list[Step]:
+    """Keeps the present access control of an object, and reverts its other fields if they can be separated."""
+    if live is None:
+        return [Step(Action.WITHHOLD, saved, f"it stays deleted, since {widening.reason}")]
+    if widening.narrowed is None:
+        fields = object_differences.describe(saved, live.body)
+        if not fields:
+            return []
+        return [Step(Action.WITHHOLD, saved, f"it stays as it is ({fields}), since {widening.reason}", live.body)]
+    steps = [
+        Step(Action.WITHHOLD, saved, f"its restrictions stay, since {widening.reason}", live.body, is_partial=True)
+    ]
+    if fields := object_differences.describe(widening.narrowed, live.body):
+        steps.append(Step(Action.REVERT, widening.narrowed, fields, live.body, is_partial=True))
+    return steps
+
+
 def _step_for_saved(saved: SavedObject, live: SavedObject | None) -> Step | None:
     if live is None:
-        if is_protected(saved):
-            return Step(Action.KEEP, saved, "it stays deleted, since restrictions and permissions are not rolled back")
         return Step(Action.CREATE, saved)
     fields = object_differences.describe(saved, live.body) or _other_progress(saved, live)
     if workload_state.is_finished(live.resource, live.body):
         return Step(Action.REVERT, saved, "it had not finished at the backup, and runs again", live.body)
     if not fields:
         return None
-    has_gained_protection = saved.resource == INGRESSES and saved.is_open_ingress and not live.is_open_ingress
-    if is_protected(saved) or has_gained_protection:
-        return Step(Action.KEEP, saved, f"restrictions and permissions are not rolled back ({fields})", live.body)
     if saved.resource == CLAIMS:
         return Step(Action.KEEP, saved, f"a PVC keeps its settings ({fields})", live.body)
     return Step(Action.REVERT, saved, fields, live.body)
@@ -203,7 +248,7 @@ def reverted(saved: SavedObject, live: Obj) -> Obj:
 
 def gitops_controllers(steps: Sequence[Step]) -> Iterator[tuple[str, Step]]:
     """Yields each step that a controller would undo, with that controller's name."""
-    for step in (step for step in steps if step.action != Action.KEEP and step.live):
+    for step in (step for step in steps if step.is_change and step.live):
         marks = field(step.live, "metadata.labels", {}) | field(step.live, "metadata.annotations", {})
         names = [f"{name} ({marks[key].partition(':')[0]!r:.80})" for key, name in _CONTROLLERS.items() if key in marks]
         managers = [entry.get("manager", "") for entry in field(step.live, "metadata.managedFields", ())]

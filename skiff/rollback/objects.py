@@ -3,7 +3,7 @@
 Every step can be repeated. Functions raise CommandError, StatusError or TransportError.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 
 from apimachinery.errors import StatusError, tolerate
@@ -25,7 +25,10 @@ from skiff.storage.placement import controller_of
 WAIT_SECONDS, POLL_SECONDS = 120.0, 0.2
 _DRY_RUN = {"dryRun": "All"}
 #: Besides workloads, these are created again if an immutable field differs. Deleting any other could delete data.
-_REPLACEABLE = "configmaps", "secrets", "services", "resourceclaimtemplates.resource.k8s.io"
+_REPLACEABLE = (
+    "configmaps", "secrets", "services", "resourceclaimtemplates.resource.k8s.io",
+    "rolebindings.rbac.authorization.k8s.io",
+)  # fmt: skip
 
 
 async def read_live(cluster: Cluster, namespace: str, saved: Sequence[SavedObject]) -> list[SavedObject]:
@@ -52,7 +55,7 @@ async def managers(cluster: Cluster, steps: Sequence[Step]) -> list[str]:
         entries = await inventory.update(cluster.client)
     except ManifestError as error:
         raise CommandError(str(error)) from error
-    for step in (step for step in steps if step.action != Action.KEEP):
+    for step in (step for step in steps if step.is_change):
         subject = step.subject
         kind = f"{subject.body['kind'].lower()}.{subject.resource.partition('.')[2]}".rstrip(".")
         release = helm_release(subject)
@@ -85,7 +88,8 @@ async def needs_replacement(cluster: Cluster, step: Step) -> bool:
     try:
         await client.replace(saved.path, object_plan.reverted(saved, live), _DRY_RUN)
     except StatusError as error:
-        if error.code != 422 or not (saved.pod_spec or saved.resource in _REPLACEABLE):
+        # After an interruption, nothing would know the restrictions that a partly reverted object had.
+        if error.code != 422 or step.is_partial or not (saved.pod_spec or saved.resource in _REPLACEABLE):
             raise
         return True
     return workload_state.is_finished(saved.resource, live)
@@ -119,9 +123,12 @@ async def _try(cluster: Cluster, step: Step) -> None:
             await client.create(subject.collection, manifest_for_restore(subject), _DRY_RUN)
 
 
-def being_deleted(saved: Sequence[SavedObject], live: Sequence[SavedObject]) -> list[SavedObject]:
+def being_deleted(
+    saved: Sequence[SavedObject], live: Sequence[SavedObject], include: Collection[str]
+) -> list[SavedObject]:
     """Returns the live objects that are needed, but would vanish after the rollback. PVCs are left to `data_plan`."""
-    needed = {str(obj) for obj in saved if obj.resource != CLAIMS and not object_plan.is_protected(obj)}
+    withheld = object_plan.staying_deleted(saved, live, include)
+    needed = {str(obj) for obj in saved if obj.resource != CLAIMS and str(obj) not in withheld}
     needed |= {str(revision) for obj in saved for revision in obj.dependents if revision.resource != "pods"}
     return [obj for obj in live if str(obj) in needed and field(obj.body, "metadata.deletionTimestamp")]
 

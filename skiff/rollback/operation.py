@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from apimachinery import timestamps
 from apimachinery.errors import tolerate
+from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import UNCHECKED, Manifest
 from contracts.volumes import VOLUMES
@@ -27,6 +28,7 @@ from skiff.backup import (
     namespace_restore,
     restore_outcome,
     served_versions,
+    widened_access,
     workload_state,
 )
 from skiff.backup.catalog import Consistency
@@ -70,6 +72,7 @@ class Request:
         options = self.context.options
         flags = [f"--repository={options.repository}", "--password-file=FILE"] if options.repository else []
         flags += [f"--skip-volume={name}" for name in options.skip_volumes]
+        flags += [f"--include={name}" for name in options.include]
         flags += [*(f"--host-path={name}" for name in self.host_paths), *["--sync-paused"] * self.is_sync_paused]
         return shell_command("skiff rollback -n", options.namespace, f"--snapshot={backup}", *flags)
 
@@ -80,6 +83,13 @@ def _how_to_start(step: Step) -> str:
         return ""
     patch = msgspec.json.encode(start_patch(stopped)).decode()
     return f"; `{shell_command('kubectl patch -n', stopped.namespace, stopped, '--type=merge', '-p', patch)}` starts it"
+
+
+def _how_to_include(steps: Sequence[Step]) -> list[str]:
+    flags = [f"--include={step.subject}" for step in steps if step.action == Action.WITHHOLD]
+    if not flags:
+        return []
+    return [f"to take back what is left out, too, add `{shell_command('', *flags)}`, or only some of these"]
 
 
 class Rollback:
@@ -93,6 +103,7 @@ class Rollback:
         self._request, self._cluster = request, cluster
         self._context, self._manifest = request.context, request.manifest
         self._namespace = request.context.options.namespace
+        self._include = request.context.options.include
         self._quota = PodQuota(cluster, self._namespace)
         self._is_new = True
         #: The host directories that exist now.
@@ -113,6 +124,7 @@ class Rollback:
             raise CommandError(f"namespace {self._namespace} is gone or being deleted; `{command}` brings it back")
         self._saved, self.obstacles = await served_versions.convert(selected, self.lines.append, cluster.client)
         live = await self._read_after_deletions()
+        self._check_include(live)
         await self._read_progress(live)
         self._data = data_plan.Planner(
             manifest=self._manifest,
@@ -130,7 +142,7 @@ class Rollback:
             )
             self.obstacles += await self._unsaved(self._progress.saved, is_fresh=False)
             return self
-        steps = object_plan.plan(self._saved, live, self._data.is_used_by)
+        steps = object_plan.plan(self._saved, live, self._data.is_used_by, self._include)
         saved = self._progress.saved
         self.lines += [
             "stop its pods, except those without a controller",
@@ -142,8 +154,9 @@ class Rollback:
             *await self._check_node_pins(),
             *(f"run {image} instead of {tag}, which may be newer now" for tag, image in self._progress.images.items()),
             "start its pods",
+            *_how_to_include(steps),
         ]
-        for obj in objects.being_deleted(self._saved, live):
+        for obj in objects.being_deleted(self._saved, live, self._include):
             self.obstacles.append(f"{obj} is being deleted; run this again when it is gone")
         await self._check(steps)
         return self
@@ -153,10 +166,17 @@ class Rollback:
         time = timestamps.format(self._manifest.time)
         return f"Roll namespace {self._namespace} back to backup {self._manifest.short_id} of {time}:"
 
+    def _check_include(self, live: Sequence[SavedObject]) -> None:
+        # The command that undoes a rollback repeats --include, also for objects that its own backup lacks.
+        known = [obj for obj in (*self._saved, *live) if obj.namespace]
+        for name in self._include:
+            if not any(obj.is_named_by([name]) for obj in known):
+                raise CommandError(f"--include: the namespace has no {name!r}; --dry-run lists what is left out")
+
     async def _read_after_deletions(self) -> list[SavedObject]:
         """Returns the live objects. An interrupted run may have been waiting for a deletion, so this one waits too."""
         live = await objects.read_live(self._cluster, self._namespace, self._saved)
-        earlier, ending = progress_in(live), objects.being_deleted(self._saved, live)
+        earlier, ending = progress_in(live), objects.being_deleted(self._saved, live, self._include)
         if not (ending and earlier and earlier.saved) or earlier.has_started:
             return live
         for obj in ending:
@@ -185,7 +205,7 @@ class Rollback:
         if earlier and earlier.target == target:
             image_pins.pin(self._saved, earlier.images)
             # One that was interrupted while it waited for its pods may have been left so for weeks.
-            steps = object_plan.plan(self._saved, live, lambda _: False) if earlier.has_started else []
+            steps = object_plan.plan(self._saved, live, lambda _: False, self._include) if earlier.has_started else []
             if object_plan.differing_versions(steps) - earlier.differing:
                 self._progress = replace(self._progress, images={**earlier.images, **self._progress.images})
                 self.lines.append(
@@ -390,12 +410,12 @@ class Rollback:
     async def _steps(self) -> list[Step]:
         live = await objects.read_live(self._cluster, self._namespace, self._saved)
         pod_quota.show_jobs_as_before(live, self._progress)
-        return object_plan.plan(self._saved, live, self._data.is_used_by)
+        return object_plan.plan(self._saved, live, self._data.is_used_by, self._include)
 
     async def _revert_objects(self) -> None:
         done: set[str] = set()
         for _ in range(MAX_PASSES):
-            steps = [step for step in await self._steps() if step.action not in (Action.KEEP, Action.CREATE)]
+            steps = [step for step in await self._steps() if step.is_change and step.action != Action.CREATE]
             # Admission may add fields to each update, so one that still differs is not reverted again.
             if not (steps := [step for step in steps if field(step.live, "metadata.uid") not in done]):
                 break
@@ -428,7 +448,9 @@ class Rollback:
     async def _create_missing(self, with_workloads: bool) -> list[str]:
         """Workloads and custom resources come last: the former may bring pods, and the latter need webhooks."""
         skipped = self._context.options.skip_volumes
-        missing = [step.subject for step in await self._steps() if step.action == Action.CREATE]
+        live = await objects.read_live(self._cluster, self._namespace, self._saved)
+        steps = object_plan.plan(self._saved, live, self._data.is_used_by, self._include)
+        missing = [step.subject for step in steps if step.action == Action.CREATE]
         claims = [obj for obj in missing if obj.resource == CLAIMS]
         for claim in claims:
             if f"{claim.namespace}/{claim.name}" in {*skipped} - self._data.foreign_volumes.keys():
@@ -437,7 +459,7 @@ class Rollback:
         wanted = [
             obj
             for obj in self._saved
-            if not object_plan.is_protected(obj) and (obj.resource != CLAIMS or obj in claims)
+            if obj in missing or not (obj.is_restriction or obj.resource == CLAIMS)
             if obj.resource != "persistentvolumes" or obj.name in volumes
         ]
         later = [] if with_workloads else [o for o in wanted if o.needs_restrictions and o.resource != "services"]
@@ -447,6 +469,7 @@ class Rollback:
             self._cluster.report,
             self._cluster.client,
             left_out={obj.body["metadata"]["uid"] for obj in later},
+            withheld=object_plan.staying_deleted(self._saved, live, self._include),
         )
 
     async def _start(self) -> list[str]:
@@ -462,5 +485,21 @@ class Rollback:
         problems += await wait(cluster.client)
         changed = await self._changed_again()
         problems += [f"something has changed {name} again; pause it, and repeat this" for name in changed]
+        problems += await self._report_withheld()
         await self._quota.remove()
+        return problems
+
+    async def _report_withheld(self) -> list[str]:
+        """Names what was left out. Returns a problem for each object that may still lead to the newer version."""
+        problems = []
+        for step in await self._steps():
+            if step.action != Action.WITHHOLD:
+                continue
+            text = escape_control_chars(f"{step.subject} is left out: {step.reason}")
+            text += f"; `{shell_command('--include', step.subject)}` takes it back"
+            # Ready pods do not show whether requests reach them.
+            if step.subject.resource in widened_access.ROUTING and not step.is_partial:
+                problems.append(text)
+            else:
+                self._cluster.report(f"warning: {text}")
         return problems

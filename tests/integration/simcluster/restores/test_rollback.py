@@ -269,7 +269,7 @@ def test_services_and_custom_resources(site: Site) -> None:
     site.cluster.apply(service("a", "LoadBalancer", 2), service("b", "NodePort", 1), service("c", "ClusterIP", 1))
     site.cluster.apply(definition("v1", "v2"))
     site.cluster.apply(obj("example.com/v2/Boat", "a", spec=[2]))
-    site.roll_back()
+    site.roll_back("--include=services/c")  # it is no longer published
     old["Boat/a"]["apiVersion"] = "example.com/v2"
     assert contents(site.objects()) == old
 

@@ -129,7 +129,7 @@ def test_a_revision_that_is_being_deleted_counts_although_its_owner_is_gone() ->
     ending = {"metadata": {"name": "db-0", "namespace": "shop", "deletionTimestamp": "2027-01-01T00:00:00Z"}}
     revision, pod = SavedObject("controllerrevisions.apps", ending), SavedObject("pods", ending)
     owner = SavedObject("statefulsets.apps", workload("StatefulSet", "db:1"), (revision, pod))
-    assert objects.being_deleted([owner], [revision, pod]) == [revision]
+    assert objects.being_deleted([owner], [revision, pod], ()) == [revision]
 
 
 def test_a_rollback_that_was_left_at_its_end_does_not_stand_for_the_next(site: Site) -> None:

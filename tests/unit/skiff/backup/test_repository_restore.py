@@ -50,7 +50,7 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
     node.write("new")
 
     def read(*_: object) -> list[SavedObject]:
-        namespace = SavedObject("namespaces", {"metadata": {"name": "shop"}})
+        namespace = SavedObject("namespaces", {"apiVersion": "v1", "metadata": {"name": "shop"}})
         return [namespace, *(SavedObject(VOLUMES, volume) for volume in node.volumes[:2])]
 
     monkeypatch.setattr(namespace_restore, "read", read)

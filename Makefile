@@ -111,8 +111,7 @@ build/%-tools/.ready: requirements/%.txt
 	$(@D)/bin/pip install -q --disable-pip-version-check --no-deps --require-hashes -r $<
 	@touch $@
 
-release-packages: .venv/.ready build/release-tools/.ready   ## release step: the source archive, and wheels for the Python of .venv
-	@bash deploy/setup/system-packages.sh compiler
+release-packages: .venv/.ready build/release-tools/.ready   ## release step: the source archive and the wheel
 	@bash tools/release/packages.sh $(VERSION) $(ADDRESS) $(IMAGE)
 
 release-system-packages: build/release-tools/.ready   ## release step: the .deb and the tarball, which include Python (micromamba)
@@ -152,10 +151,6 @@ reference: .venv/.ready  ## regenerate the reference pages in docs/ from the cod
 
 docs:                 ## the documentation as a site: build/site/index.html
 	@bash tools/docs/build.sh
-
-compiled: .venv/.ready           ## compile the datastore's hot modules with mypyc (two minutes)
-	@bash deploy/setup/system-packages.sh compiler
-	@$(PY) -P deploy/setup/compile_modules.py
 
 kubernetes: .venv/.ready  ## data about the API of VERSION (1.37) from SOURCES, a copy of k8s.io/api: tools/api_data/__init__.py; prints what is new
 	$(PY) -m tools.api_data $(VERSION) $(SOURCES) $(GATES)

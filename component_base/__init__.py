@@ -4,12 +4,11 @@ Nothing here knows Kubernetes. It imports none of our other packages. Only here 
 without a task group.
 """
 
+import os
 import sys
-
-from component_base import compiled
 
 # httpx imports its command line client if it can, which costs every service more time and memory than httpx itself.
 sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
 
-#: Human-readable status of the mypyc-compiled modules.
-COMPILED = compiled.install_finder()
+#: The directory that holds this package and skiff's others: the clone, or `skiff/_packages` in a wheel.
+PACKAGES_ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))

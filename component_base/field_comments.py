@@ -18,7 +18,6 @@ def field_comments(cls: type) -> dict[str, str]:
 
 @cache
 def _module_comments(module: str) -> dict[str, dict[str, str]]:
-    # Found through the package, since `inspect` finds no source for a module that mypyc has compiled.
     package, _, name = module.rpartition(".")
     if not package or not (path := files(package) / f"{name}.py").is_file():
         return {}

@@ -5,5 +5,3 @@ input and output. Begin with `raft/__init__.py`, or follow a write: `front/serve
 `member/proposals.py` and `member/node.py` replicate it to a majority, and `member/replica.py` passes it to
 `store/machine.py`, which changes the keys. More in `docs/raft.md`.
 """
-
-import component_base  # noqa: F401 - before modules that may be compiled

@@ -11,7 +11,7 @@ import sys
 import time
 from functools import partial
 
-from component_base import COMPILED, flags, logs
+from component_base import flags, logs
 from component_base.clock import Clock, SystemClock
 from component_base.metrics_text import register_collector
 from component_base.rng import Rng, system_rng
@@ -131,7 +131,6 @@ async def _log_when_ready(server: EtcdServer, corruption: CorruptionChecker) -> 
             f"this member's data differ from those of {names} at the same revision; if most members agree with them, "
             "remove this one with `etcdctl member remove` and add it again with an empty --data-dir"
         )
-    log.info("compiled modules: %s", COMPILED)
     urls = ",".join(map(str, settings.listen_client))
     log.info("ready: member %x of cluster %x serves clients at %s", node.member_id, node.cluster_id, urls)
 

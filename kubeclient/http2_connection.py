@@ -1,6 +1,6 @@
 """One HTTP/2 connection to the apiserver, which all lists, watches and other GETs of a service share (decision 31).
 
-A reader that is slow holds up only its own stream. This module may be compiled, since it extends classes that are.
+A reader that is slow holds up only its own stream.
 """
 
 import asyncio

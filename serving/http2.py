@@ -1,7 +1,7 @@
 """HTTP/2 (RFC 9113) for an ASGI application: all watches of a client share one connection (decision 31).
 
 Requests have the extensions that `serving/http1_protocol.py` describes, but none can be upgraded: clients open a
-connection with HTTP/1.1 for that. This module may be compiled, since it extends classes that are.
+connection with HTTP/1.1 for that.
 """
 
 import asyncio

@@ -16,7 +16,6 @@ from collections.abc import Generator, Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-import tests  # noqa: F401 - before what may be compiled
 from component_base.error_isolation import UNEXPECTED_ERRORS
 from tests.support.waiting import TIMEOUT_FACTOR
 

@@ -13,18 +13,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [check, unit, sim, compile, integration, runtime, e2e-rest, e2e-first, chaos-lifecycle-short, browser, wheel-pinned, portable, wheel, charts] # generated: push
+        suite: [check, unit, sim, integration, runtime, e2e-rest, e2e-first, chaos-lifecycle-short, browser, wheel-pinned, portable, wheel, charts] # generated: push
     name: ${{ matrix.suite }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {fetch-depth: 0}
       - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with: {path: ~/.cache/pip, key: "pip-${{ hashFiles('requirements/*.txt') }}"}
-      - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
-        if: matrix.suite == 'integration'
-        with:
-          path: build/compiled
-          key: compiled-${{ hashFiles('component_base/**', 'etcd_raft/**', 'skiff_pb/**', 'deploy/setup/compile_modules.py') }}
       - run: sudo bash deploy/setup/system-packages.sh && make setup # pip uses only its own user's cache
       - run: sudo --preserve-env=CI make test SUITE=${{ matrix.suite }}
       - if: matrix.suite == 'check'

@@ -1,4 +1,4 @@
-"""The asynchronous generators of client and server, apart from them because mypyc cannot compile them."""
+"""The asynchronous generators of client and server."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing

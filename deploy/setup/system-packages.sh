@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Install what a node needs from the distribution: a container runtime, CNI plugins, nftables and a few tools.
-# `system-packages.sh node` leaves out what only tests need; `compiler` and `browser`: what `make compiled` or
+# `system-packages.sh node` leaves out what only tests need; `browser` installs what
 # `make test SUITE=browser` needs instead.
 # Does nothing when everything is there; explains what to do when it may not or cannot install.
 set -euo pipefail
@@ -22,7 +22,6 @@ declare -A only_tests=(
 )
 
 case $wanted in
-  compiler) package_of=([cc]=gcc) ;;
   browser) # Debian also has the faster headless shell
     browser=chromium
     if grep -qsx ID=debian /etc/os-release; then browser=chromium-headless-shell; fi
@@ -40,10 +39,7 @@ missing=()
 for tool in "${!package_of[@]}"; do
   command -v "$tool" >/dev/null 2>&1 || missing+=("${package_of[$tool]}")
 done
-if [[ $wanted == compiler ]]; then
-  .venv/bin/python -c 'import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))' ||
-    missing+=(python3-dev)
-elif [[ $wanted != browser && $wanted != only && ! -x /usr/lib/cni/bridge && ! -x /opt/cni/bin/bridge && ! -x /usr/libexec/cni/bridge ]]; then
+if [[ $wanted != browser && $wanted != only && ! -x /usr/lib/cni/bridge && ! -x /opt/cni/bin/bridge && ! -x /usr/libexec/cni/bridge ]]; then
   missing+=(containernetworking-plugins)
 fi
 # Debian 13's buildah only recommends netavark, but does not run without it.

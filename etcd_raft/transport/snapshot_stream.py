@@ -1,7 +1,4 @@
-"""Converts a snapshot to a stream of messages.
-
-Separate from `outgoing.py`, since mypyc cannot compile async generators.
-"""
+"""Converts a snapshot to a stream of messages."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator

@@ -111,7 +111,7 @@ def test_the_first_backups_restore_after_21_generations(lab: Lab) -> None:
 @on_both
 def test_a_backup_with_a_fast_clock_does_not_stay_the_default(lab: Lab, schedule: str) -> None:
     command = sys.executable, "-c", FAST_CLOCK, "backup", "create", f"--schedule={schedule}"
-    future = lab.record(lab.a.run("env", "SKIFF_COMPILED=no", *command, timeout=600).stdout)
+    future = lab.record(lab.a.run(*command, timeout=600).stdout)
     assert "dated-in-future" in skiff(lab.a, "backup", "show", future)
     expected = lab.write("after the correction")
     output = skiff(lab.a, "backup", "schedule", "run", f"--name={schedule}")

@@ -88,9 +88,3 @@ def test_delete_would_recognize_all_that_the_kubelet_has_written(cluster: Cluste
     assert names - {*KUBELET_ENTRIES, "pki", layout.default_volumes.name} == set()
 
 
-@pytest.mark.parametrize("component", ["etcd", "apiserver"])
-def test_unprivileged_components_use_the_compiled_modules(cluster: Cluster, component: str) -> None:
-    """They check the modules' sources, of which their sandboxes must show all."""
-    is_compiled = "/build/compiled/" in Path(f"/proc/{cluster.pids()[component]}/maps").read_text()
-    outside = cluster.run(sys.executable, "-c", "import component_base; print(component_base.COMPILED)").stdout
-    assert is_compiled == ("in use" in outside)

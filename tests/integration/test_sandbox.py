@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base import compiled
+from component_base import PACKAGES_ROOT
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from component_base.processes import read_text_or_empty
@@ -145,7 +145,7 @@ async def test_restored_data_is_handed_over_and_planted_links_are_not_followed(l
 async def test_the_audit_log_rotates_in_a_directory_that_stays_private(layout: Layout) -> None:
     path = layout.state / "audit/audit.log"
     (layout.state / "modules/log_file.py").write_text(
-        read_text_or_empty(Path(compiled.ROOT, "apiserver/audit/log_file.py"))
+        read_text_or_empty(Path(PACKAGES_ROOT, "apiserver/audit/log_file.py"))
     )
     writer = f"""
 import log_file, component_base.clock
@@ -176,7 +176,7 @@ async def test_a_component_that_an_earlier_version_ran_as_root_is_not_adopted(la
 def test_a_clone_and_a_python_that_only_their_owner_can_read(layout: Layout) -> None:
     home = layout.state / "home"
     for package in (*installation.LIBRARIES, "etcd_raft", "skiff"):
-        shutil.copytree(Path(compiled.ROOT, package), home / "clone" / package)
+        shutil.copytree(Path(PACKAGES_ROOT, package), home / "clone" / package)
     venv.create(home / "venv")  # with a copy of the interpreter
     (packages,) = home.glob("venv/lib/*/site-packages")
     (packages / "clone.pth").write_text(f"{home / 'clone'}\n{site.getsitepackages()[0]}\n")

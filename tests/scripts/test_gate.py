@@ -110,9 +110,7 @@ def test_verify_selects_by_changed_paths(gate: Gate) -> None:
     ("waiting", "running", "expected"),
     [
         ("short long", "", "long"),
-        ("long build later", "", "build"),
-        ("later short", "build", "short"),
-        ("later", "", "later"),
+        ("long build later", "", "later"),
         ("long short", "later", "short"),
         ("build", "long short", None),
         ("optional short", "", "short"),
@@ -127,7 +125,7 @@ def test_schedule(waiting: str, running: str, expected: str | None) -> None:
         "short": {"minutes": 1, "cores": 1, "default": True},
         "long": {"minutes": 5, "cores": 2, "default": True},
         "build": {"minutes": 2, "cores": 1, "default": True},
-        "later": {"minutes": 9, "cores": 2, "default": True, "after": ["build"]},
+        "later": {"minutes": 9, "cores": 2, "default": True},
         "optional": {"minutes": 20, "cores": 1},
         "alone": {"minutes": 20},
     }
@@ -137,12 +135,6 @@ def test_schedule(waiting: str, running: str, expected: str | None) -> None:
 
     chosen = next_suite(suites(waiting), suites(running), cores=2)
     assert (chosen.name if chosen else None) == expected
-
-
-def test_a_cycle_is_reported(gate: Gate) -> None:
-    add_suite("loop", 'covers = []\nafter = ["loop"]\ncommand = "true"')
-    with pytest.raises(SystemExit, match="cycle: loop"):
-        gate("test", "loop")
 
 
 def add_waiting_suite(name: str, on_interrupt: str = "exit") -> None:

@@ -1,8 +1,4 @@
-"""Runs a benchmark: `python -m tools.bench NAME [--help]`. `make help` lists them.
-
-Components run from their Python sources, as after `make up`, even if `make test` has left compiled modules.
-To measure those, which the platform wheels contain, run `make compiled` and set SKIFF_COMPILED=yes.
-"""
+"""Runs a benchmark: `python -m tools.bench NAME [--help]`. `make help` lists them."""
 
 import importlib.util
 import os
@@ -10,7 +6,6 @@ import signal
 import sys
 from contextlib import suppress
 
-from component_base.compiled import install_finder
 from component_base.processes import child_pids
 
 MODULES = {"sched": "scheduling", "dns": "cluster_dns", "sized": "sized_volumes"}
@@ -23,8 +18,6 @@ if __name__ == "__main__":
     module = "tools.bench." + MODULES.get(which, which.replace("-", "_"))
     if importlib.util.find_spec(module) is None:
         sys.exit(f"there is no benchmark {which!r}; `make help` lists them")
-    if os.environ.setdefault("SKIFF_COMPILED", "no") != "no":
-        print(f"Compiled modules: {install_finder()}", flush=True)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # as under `skiff up`, components cache their bytecode
     for number in (signal.SIGTERM, signal.SIGHUP):  # components in their own sessions would not get these
         signal.signal(number, signal.default_int_handler)

@@ -67,7 +67,6 @@ def started(programs: Sequence[Path], volumes_dir: str = f"{DATA_DISK}/v") -> It
                 host = Host(
                     Path("/var/lib/skiff"), name, namespace=f"{lan.name}-{name}", address=address, system=system
                 )
-                host.environment["SKIFF_COMPILED"] = os.environ["SKIFF_COMPILED"]
                 nodes.append(Node(host, program))
                 lan.add(host)
                 for disk in (SYSTEM_DISK, DATA_DISK):

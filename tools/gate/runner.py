@@ -173,8 +173,6 @@ def run_suites(
                     # A suite that has started but is not yet listed would outlive the gate.
                     with _signals_deferred():
                         runs.append(_Run(suite, logs / f"{suite.name}.log" if logs else None))
-            elif not runs:
-                sys.exit(f"the `after` keys of these suites form a cycle: {' '.join(suite.name for suite in waiting)}")
             elif ended := next((run for run in runs if run.has_ended()), None):
                 runs.remove(ended)
                 on_result(ended.suite, ended.result())

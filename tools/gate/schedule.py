@@ -12,14 +12,11 @@ OVERCOMMIT = 1.75
 def next_suite(waiting: Sequence[Suite], running: Sequence[Suite], cores: float) -> Suite | None:
     """Returns the suite to start now on a host with `cores`, or None if a running one has to end first.
 
-    The default suites end before any other starts. Those that others wait for go first, then the longest that fits.
+    The default suites end before any other starts. Among those that fit, the longest goes first.
     """
-    unfinished = [*waiting, *running]
-    names = {suite.name for suite in unfinished}
-    awaited = {name for suite in waiting for name in suite.after}
-    defaults_remain = any(suite.default for suite in unfinished)
-    ready = [suite for suite in waiting if suite.default == defaults_remain and names.isdisjoint(suite.after)]
+    defaults_remain = any(suite.default for suite in (*waiting, *running))
+    ready = [suite for suite in waiting if suite.default == defaults_remain]
     if running:
         free = OVERCOMMIT * cores - sum(suite.cores for suite in running)
         ready = [suite for suite in ready if suite.cores <= free]
-    return max(ready, key=lambda suite: (suite.name in awaited, suite.minutes), default=None)
+    return max(ready, key=lambda suite: suite.minutes, default=None)

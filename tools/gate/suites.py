@@ -26,8 +26,6 @@ class Suite:
     #: The cores to reserve for it: at least its average use. Without this key it runs alone, which it must if it
     #: measures time, or shares a network namespace, cgroup or port with another suite.
     cores: float = math.inf
-    #: Suites that end before this one starts, if they are selected too.
-    after: Sequence[str] = ()
     #: Whether the hosted workflows run it for each push, although `make test` does not.
     on_push: bool = False
     root: bool = False

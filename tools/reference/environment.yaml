@@ -25,7 +25,6 @@ Tests and development:
   SKIFF_FEATURE_GATES: Internal. Passes the feature gates to the process of a test cluster.
   XDG_CACHE_HOME: Where the fixture and envtest keep their caches, instead of `~/.cache`.
   SKIFF_PYTHON: The interpreter with which `make` creates `.venv`.
-  SKIFF_COMPILED: Set to `no` to run Python sources instead of compiled modules, for debuggers and profilers. Benchmarks default to `no`.
   SKIFF_FAILPOINTS: Injects faults in crash tests; see `component_base/failpoints.py`.
 Internal (do not set):
   SKIFF_ENVTEST_RBAC_DIR: Passes RBAC objects and records between `skiff envtest` and its clusters.

@@ -47,9 +47,7 @@ for short in $PLATFORMS; do
   rm -rf "$directory"
   mkdir -p "$directory/build/node" "$directory/requirements"
   git archive HEAD deploy/images/node requirements/runtime.txt .dockerignore | tar -x -C "$directory"
-  # The base has Python 3.11; other versions use the pure-Python wheel.
-  cp "$(ls dist/skiff_cluster-"$version"-cp311-*"_$machine.whl" dist/skiff_cluster-"$version"-py3-none-any.whl 2>/dev/null |
-    head -n 1)" "$directory/build/node"
+  cp dist/skiff_cluster-"$version"-py3-none-any.whl "$directory/build/node"
   build/release-tools/bin/pip download -q --no-deps --only-binary=:all: --require-hashes --python-version=3.11 \
     --platform="manylinux_2_28_$machine" --platform="manylinux_2_17_$machine" --platform="manylinux2014_$machine" \
     -r requirements/runtime.txt -d "$directory/build/wheels"

@@ -1,11 +1,9 @@
 #!/usr/bin/env bash
-# A release's source archive and wheels, from the last commit, in dist/: a wheel for every Python, and for the Python of
-# .venv those whose hot modules are machine code (`make compiled`), for x86_64 and aarch64. The same commit gives the same
-# bytes. zig compiles for both, against a glibc that is old enough for every distribution in use.
+# A release's source archive and wheel, from the last commit, in dist/. The same commit gives the same bytes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 version=$1 address=$2 image=$3
-root=$PWD work=$PWD/build/release tools=$PWD/build/release-tools/bin python=$PWD/.venv/bin/python
+work=$PWD/build/release tools=$PWD/build/release-tools/bin
 source=$work/source
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH PYTHONHASHSEED=0
@@ -43,24 +41,4 @@ tar -c -C "$work/archive" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --
   gzip -n9 >"dist/$archive.tar.gz"
 cp "$work"/made/*.whl dist
 
-read -r tag triplet headers < <("$python" -c 'import sys, sysconfig
-print("cp%d%d" % sys.version_info[:2], sysconfig.get_config_var("MULTIARCH"), sysconfig.get_path("include"))')
-mkdir "$work/headers"
-for machine in x86_64 aarch64; do
-  # Debian keeps one of Python's headers in a directory for each processor. Its content is the same for these two.
-  ln -s "$(dirname "$headers")/$triplet" "$work/headers/$machine-linux-gnu"
-  compiler="$tools/python -m ziglang cc -target $machine-linux-gnu.2.17"
-  rm -rf "$source/build"
-  PYTHONPATH=$source CC=$compiler LDSHARED="$compiler -shared -s" CFLAGS="-g0 -fno-sanitize=undefined -I$work/headers" \
-    SETUPTOOLS_EXT_SUFFIX=".cpython-${tag#cp}-$machine-linux-gnu.so" \
-    "$python" -P "$source/deploy/setup/compile_modules.py" wheel
-  "$tools/wheel" unpack -d "$work/$machine" "$work"/made/*.whl >/dev/null
-  content=$(echo "$work/$machine"/*)
-  mkdir "$content/skiff/_packages/build"
-  cp -r "$source/build/compiled" "$content/skiff/_packages/build"
-  sed -i "s/^Root-Is-Purelib: .*/Root-Is-Purelib: false/; s/^Tag: .*/Tag: $tag-$tag-linux_$machine/" "$content"/*.dist-info/WHEEL
-  "$tools/wheel" pack -d "$work" "$content" >/dev/null
-  PATH="$tools:$PATH" "$tools/auditwheel" repair -w "$root/dist" "$work"/*"_$machine.whl" >>"$work/log" 2>&1 ||
-    fail "$(tail -n 5 "$work/log")"
-done
 "$tools/twine" check --strict dist/*.whl dist/*.tar.gz

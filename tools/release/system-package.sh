@@ -46,7 +46,7 @@ rm -rf "$library"/{ensurepip,idlelib,lib2to3,tkinter,turtledemo,test,config-*} "
 echo "include-system-site-packages = false" >"$tree/pyvenv.cfg"
 
 echo "release: libraries for $arch"
-wheel=$(compgen -G "$output/skiff_cluster-*-cp311-*_$machine.whl" || compgen -G "$output/skiff_cluster-*-py3-none-any.whl")
+wheel=$(compgen -G "$output/skiff_cluster-*-py3-none-any.whl")
 install=("${PIP:-build/release-tools/bin/pip}" --python "$python" install -q --disable-pip-version-check --root-user-action=ignore --no-deps
   --no-compile --only-binary=:all: --python-version=3.11 --platform=manylinux{_2_28,_2_27,_2_26,_2_17,2014}_"$machine"
   --upgrade --target="$library/site-packages")

@@ -19,7 +19,7 @@ from apiserver.dashboard.diagnostics.protocol import (
     write_message,
 )
 from apiserver.dashboard.diagnostics.relay import Relay
-from component_base import compiled, subprocesses
+from component_base import PACKAGES_ROOT, subprocesses
 from component_base.tasks import spawn
 from diagnostics.client import Client
 
@@ -40,7 +40,7 @@ class _Worker:
     """A worker process, which runs one query at a time."""
 
     def __init__(self) -> None:
-        search_path = os.pathsep.join((compiled.ROOT, os.environ.get("PYTHONPATH", "")))
+        search_path = os.pathsep.join((PACKAGES_ROOT, os.environ.get("PYTHONPATH", "")))
         self._socket, theirs = socket.socketpair()
         with theirs:
             # Popen uses vfork. The event loop's own subprocesses would copy the apiserver's page tables.

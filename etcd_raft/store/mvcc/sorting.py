@@ -1,4 +1,4 @@
-"""Sorts in short steps, so that the event loop's thread can run: one `sorted` call or compiled code holds the GIL."""
+"""Sorts in short steps, so that the event loop's thread can run: one `sorted` call holds the GIL."""
 
 from bisect import bisect_right
 from collections.abc import Callable

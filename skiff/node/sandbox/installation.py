@@ -9,7 +9,7 @@ from contextlib import suppress
 from importlib.util import cache_from_source
 from pathlib import Path
 
-from component_base import compiled
+from component_base import PACKAGES_ROOT
 from component_base.durability import atomic_write
 from component_base.file_locks import file_lock
 from skiff.node.sandbox.rootfs import SYSTEM_TREES, RootFilesystem, host_path, is_public
@@ -24,12 +24,10 @@ def mount_code(filesystem: RootFilesystem, package: str, cache: Path, reserved: 
 
     Code that only its owner may read, as after an installation with umask 077, is replaced by copies in `cache`.
     """
-    packages = [Path(compiled.ROOT, name) for name in (*LIBRARIES, package)]
+    packages = [Path(PACKAGES_ROOT, name) for name in (*LIBRARIES, package)]
     searched = {Path(entry) for name in SEARCH_PATHS for entry in os.environ.get(name, "").split(os.pathsep)}
     # A search path may be any directory, so its private files stay private.
-    # Compiled modules are used only if all their sources can be checked, including those of other components.
-    compiled_paths = {Path(compiled.DIRECTORY), *(Path(compiled.ROOT, path) for path in compiled.checked_paths())}
-    code = _existing({*packages, *compiled_paths, *(_python_paths() - searched)})
+    code = _existing({*packages, *(_python_paths() - searched)})
     filesystem.share(code | _existing({*map(Path, SYSTEM_TREES), *searched}), reserved)
     executable = Path(sys.executable)
     while executable.is_symlink():
@@ -57,7 +55,7 @@ def _existing(paths: set[Path]) -> set[Path]:
 def _python_paths() -> set[Path]:
     paths = {Path(sys.executable).resolve(), Path(sys.prefix, "pyvenv.cfg")}
     # An editable installation may put the whole clone on the path, including files that are not code.
-    paths.update(Path(entry) for entry in sys.path if entry != compiled.ROOT)
+    paths.update(Path(entry) for entry in sys.path if entry != PACKAGES_ROOT)
     for prefix in (Path(sys.base_prefix), Path(sys.base_prefix).resolve()):
         if str(prefix) not in ("/", "/usr", "/usr/local"):  # pyenv, uv and conda bring their own shared libraries
             paths.update((prefix / "lib", prefix / "ssl/cert.pem", prefix / "share/zoneinfo"))

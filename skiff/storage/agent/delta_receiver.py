@@ -245,6 +245,6 @@ def _start_writer(directory: Path) -> subprocesses.Process:
     python, *arguments = subprocesses.python_command(block_stream.__name__, options=["-S", "-B"])
     readable = [Path(sys.base_prefix), *packages]
     confinement = Confinement(targets=[directory], readable=readable, working_directory=directory)
-    environment = {"PYTHONPATH": str(packages[0].parent), "SKIFF_COMPILED": "no"}
+    environment = {"PYTHONPATH": str(packages[0].parent)}
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
     return volume_access.start([os.path.realpath(python), *arguments], confinement, env=environment, bufsize=0, **pipes)

@@ -1,4 +1,4 @@
-"""A service's watches at a real apiserver, whose modules may be compiled."""
+"""A service's watches at a real apiserver."""
 
 import asyncio
 from pathlib import Path

@@ -31,7 +31,7 @@ def derive_package(
     """Writes a .deb of this checkout's files, or of a commit, into `directory`. Returns its path.
 
     `edits` plants changes: it maps paths such as "kubelet/__main__.py" to functions of their text. Without a commit,
-    `skiff --version` names a made-up one that differs for each revision. No module is compiled to machine code.
+    `skiff --version` names a made-up one that differs for each revision.
     """
     base = build("package", VERSION.format(0), inputs=_INPUTS)
     version = VERSION.format(revision)

@@ -8,7 +8,7 @@ import importlib
 import os
 import sys
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -24,24 +24,62 @@ from component_base import subprocesses
 from component_base.portability import IS_LINUX  # a wheel finds it only after `bundled_packages`
 from component_base.suggested_commands import shell_command
 
-#: All commands, under the headings of `skiff --help`.
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
+#: All commands with their summaries, under the headings of `skiff --help`. Help and completion read them here, since
+#: importing every command takes over a second.
 COMMAND_SECTIONS = {
-    "Run a cluster on this host (as root)": ("up", "down", "delete", "install", "uninstall", "config", "import"),
-    "Develop and test (without root)": ("dev", "compose", "cluster", "envtest"),
-    "Run applications (as root, or on your rootless cluster)": (
-        "dashboard",
-        "service",
-        "image",
-        "volumes",
-        "addons",
-        "kubeconfig",
-    ),
-    "Troubleshoot (as root, or on your rootless cluster)": ("status", "doctor", "alerts", "logs", "support-bundle"),
-    "Back up and restore (as root)": ("backup", "restore", "rollback"),
-    "Add nodes and maintain the cluster (as root)": ("token", "join", "node", "upgrade", "certs", "manifests"),
-    "Other": ("completion", "start", "stop"),
+    "Run a cluster on this host (as root)": {
+        "up": "Create or start the cluster on this host.",
+        "down": "Stop this node and keep its data.",
+        "delete": "Delete this node and its data.",
+        "install": "Install a systemd unit that starts this node at boot.",
+        "uninstall": "Remove the systemd unit.",
+        "config": "Show this node's configuration, or validate a file.",
+        "import": "Create the cluster from the datastore of kubeadm or k3s.",
+    },
+    "Develop and test (without root)": {
+        "dev": "Run a temporary cluster: simulated, or with containers.",
+        "compose": "Run a compose.yaml on a cluster, or convert it.",
+        "cluster": "Create and delete named clusters in Docker or Podman.",
+        "envtest": "Set up binaries for controller-runtime's envtest.",
+    },
+    "Run applications (as root, or on your rootless cluster)": {
+        "dashboard": "Print the dashboard URL and a login token.",
+        "service": "Print the URLs of a Service.",
+        "image": "Build, load, pull, list and remove images.",
+        "volumes": "Show, migrate, fail over and undelete volumes.",
+        "addons": "List, enable or disable built-in add-ons.",
+        "kubeconfig": "Print, issue, list and revoke kubeconfigs.",
+    },
+    "Troubleshoot (as root, or on your rootless cluster)": {
+        "status": "Check the health of this node and its cluster.",
+        "doctor": "Check this host and its cluster for problems.",
+        "alerts": "List the cluster's problems, and set up notifications.",
+        "logs": "Print a component's log.",
+        "support-bundle": "Collect logs and state for a bug report, without secrets.",
+    },
+    "Back up and restore (as root)": {
+        "backup": "Back up the datastore, keys, volumes and images.",
+        "restore": "Restore the cluster, a namespace, a PVC or a directory.",
+        "rollback": "Take an application's objects and data back to a backup.",
+    },
+    "Add nodes and maintain the cluster (as root)": {
+        "token": "Create, list and delete join tokens.",
+        "join": "Join a cluster as a worker or control-plane node.",
+        "node": "Reboot or remove nodes, or recover from lost quorum.",
+        "upgrade": "Upgrade this node, or all nodes.",
+        "certs": "Show, renew and rotate certificates and keys.",
+        "manifests": "Show or apply the manifests directory.",
+    },
+    "Other": {
+        "completion": "Print a shell completion script.",
+        "start": "Alias for `skiff up`.",
+        "stop": "Alias for `skiff down`.",
+    },
 }
-COMMAND_NAMES = tuple(name for names in COMMAND_SECTIONS.values() for name in names)
+SUMMARIES = {name: summary for section in COMMAND_SECTIONS.values() for name, summary in section.items()}
 #: MODULE:FUNCTION of each command that has no module of its own name. Commands are imported lazily, so that `skiff
 #: status` does not load what `skiff up` needs.
 COMMAND_LOCATIONS = {
@@ -74,29 +112,40 @@ def _import_command(name: str) -> ModuleType:
 
 class LazyCommandGroup(SectionedGroup):
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(COMMAND_NAMES if IS_LINUX else PORTABLE_COMMANDS)
+        return list(SUMMARIES if IS_LINUX else PORTABLE_COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if not IS_LINUX and cmd_name not in PORTABLE_COMMANDS:
             fail(
                 f"`{shell_command('skiff', cmd_name)}` needs Linux; on macOS, use `skiff cluster create` or `skiff dev`"
             )
-        if original := ALIASES.get(cmd_name):
-            alias = copy.copy(self.get_command(ctx, original))
-            assert alias is not None
-            alias.name = cmd_name
-            alias.short_help = f"Alias for `{shell_command('skiff', *original.split())}`."
-            return alias
-        if cmd_name not in COMMAND_NAMES:
+        if cmd_name not in SUMMARIES:
             return None
-        module, _, name = COMMAND_LOCATIONS.get(cmd_name, f"{cmd_name}:{cmd_name}").partition(":")
-        return getattr(_import_command(f"skiff.commands.{module}"), name)
+        original = ALIASES.get(cmd_name, cmd_name)
+        module, _, name = COMMAND_LOCATIONS.get(original, f"{original}:{original}").partition(":")
+        command = getattr(_import_command(f"skiff.commands.{module}"), name)
+        if cmd_name in ALIASES:
+            command = copy.copy(command)
+            command.name = cmd_name
+        command.short_help = SUMMARIES[cmd_name]
+        return command
+
+    def summary(self, ctx: click.Context, name: str, width: int) -> str:
+        return SUMMARIES[name]
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list["CompletionItem"]:
+        """Completes the names of commands and options, without importing a command."""
+        from click.shell_completion import CompletionItem  # lazy: only a shell needs it
+
+        names = [name for name in self.list_commands(ctx) if name.startswith(incomplete)]
+        options = click.Command.shell_complete(self, ctx, incomplete)
+        return [*(CompletionItem(name, help=SUMMARIES[name]) for name in names), *options]
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name = args[0]
-        if name not in COMMAND_NAMES and not name.startswith("-") and not ctx.resilient_parsing:
+        if name not in SUMMARIES and not name.startswith("-") and not ctx.resilient_parsing:
             if equivalent := minikube.COMMANDS.get(name):
                 raise click.UsageError(f"unknown command {name!r}; {equivalent}", ctx)
             suggestions = difflib.get_close_matches(name, self.list_commands(ctx), n=3)

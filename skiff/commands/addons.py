@@ -40,7 +40,7 @@ NAMES = click.argument(
 )
 
 
-@click.group(short_help="List, enable or disable built-in add-ons.")
+@click.group()
 def addons() -> None:
     """Manage the bundled add-ons, such as the CNI, kube-proxy and DNS. Run this on one control-plane node."""
 

@@ -42,7 +42,7 @@ NOT_CONFIGURED = "notifications are off; `skiff alerts set URL` turns them on"
 warn = partial(click.echo, err=True)
 
 
-@click.group(short_help="List the cluster's problems, and set up notifications.")
+@click.group()
 def alerts() -> None:
     """List the cluster's problems, and set up notifications by mail, ntfy, webhook and more.
 

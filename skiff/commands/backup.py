@@ -57,7 +57,7 @@ from skiff.storage import backup_deletion, cluster, cluster_backup, schedule
 from skiff.storage.verification import Options
 
 
-@click.group(cls=BackupGroup, short_help="Back up the datastore, keys, volumes and images.")
+@click.group(cls=BackupGroup)
 def backup() -> None:
     """Create, schedule, list, verify and delete backups. `skiff restore` restores them.
 

@@ -28,7 +28,7 @@ from skiff.pki.rotation_record import Rotation
 TIMEOUT = click.option("--timeout", default="5m", show_default=True, help="How long to wait for a node in each step.")
 
 
-@click.group(short_help="Show, renew and rotate certificates and keys.")
+@click.group()
 def certs() -> None:
     """Manage the cluster's certificates and keys."""
 

@@ -63,7 +63,7 @@ def engine_for(name: str, program: str | None) -> Engine:
     return find_engine(program or contexts.engine_of(name))
 
 
-@click.group(short_help="Create and delete named clusters in Docker or Podman.")
+@click.group()
 def cluster() -> None:
     """Manage clusters whose nodes are containers. Each has its own network, ports and kubeconfig context."""
 

@@ -22,7 +22,7 @@ from skiff.node.host import preflight
 EXISTING_FILE = click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True)
 
 
-@click.command("import", short_help="Create the cluster from the datastore of kubeadm or k3s.")
+@click.command("import")
 @click.argument("file", type=EXISTING_FILE, required=False)
 @STATE_DIR
 @click.option("--dry-run", is_flag=True, help="Only list what would be skipped, changed and imported.")

@@ -76,7 +76,7 @@ class _ComposeGroup(click.Group):
         return super().get_command(ctx, cmd_name)
 
 
-@click.group(cls=_ComposeGroup, short_help="Run a compose.yaml on a cluster, or convert it.")
+@click.group(cls=_ComposeGroup)
 @click.option("-f", "--file", "files", multiple=True, type=FILE, help="Compose file; may be repeated.")
 @click.option("-p", "--project-name", help="Name of the project and its namespace. Default: the directory's.")
 @click.option("--profile", "profiles", multiple=True, help="Profile to enable; may be repeated.")

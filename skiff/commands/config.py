@@ -18,7 +18,7 @@ from skiff.node.membership.token_discovery import server_url
 from skiff.pki import preset_tokens
 
 
-@click.group(short_help="Show this node's configuration, or validate a file.")
+@click.group()
 def config() -> None:
     """Work with the configuration file of `skiff up` and `skiff join`."""
 

@@ -24,7 +24,7 @@ LABEL, EXPIRES = "skiff.dev/dashboard-login", "skiff.dev/expires"
 MIN_TTL_SECONDS = 600
 
 
-@click.command(short_help="Print the dashboard URL and a login token.")
+@click.command()
 @STATE_DIR
 @EXTERNAL_SERVER
 @click.option(

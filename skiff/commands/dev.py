@@ -23,7 +23,6 @@ from skiff.testing.releases import resolve_version
 
 
 @click.command(
-    short_help="Run a temporary cluster: simulated, or with containers.",
     context_settings={"ignore_unknown_options": True},
 )
 @click.option("--nodes", default=1, type=click.IntRange(1, 5000), show_default=True, help="Number of simulated nodes.")

@@ -41,7 +41,7 @@ GRACE_PERIOD = click.option(
 )
 
 
-@click.command(short_help="Stop this node and keep its data.")
+@click.command()
 @STATE_DIR
 @click.option("--purge", is_flag=True, help="Also delete this node and its data, like `skiff delete`.")
 @GRACE_PERIOD
@@ -68,7 +68,7 @@ def down(state_dir: Path, purge: bool, grace_period: int | None, yes: bool) -> N
         teardown.stop_node(layout, report, grace_period)
 
 
-@click.command(short_help="Delete this node and its data.")
+@click.command()
 @STATE_DIR
 @GRACE_PERIOD
 @YES

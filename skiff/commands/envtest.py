@@ -34,7 +34,7 @@ RBAC_KINDS = ("ServiceAccount", "Role", "ClusterRole", "RoleBinding", "ClusterRo
 NO_KUBECTL = "echo 'kubectl was not found; install it, and run `skiff envtest` again' >&2; exit 127"
 
 
-@click.command(short_help="Set up binaries for controller-runtime's envtest.")
+@click.command()
 @kubernetes_version_option
 @click.option(
     "--rbac",

@@ -49,7 +49,7 @@ STRICT = click.option("--strict", is_flag=True, help="Also exit with 1 if there 
 print_progress = partial(click.echo, err=True)
 
 
-@click.command("status", short_help="Check the health of this node and its cluster.")
+@click.command("status")
 @STATE_DIR
 @OUTPUT
 @STRICT
@@ -63,7 +63,7 @@ def show_status(state_dir: Path, output: str, strict: bool, timeout: float) -> N
     _finish(report, output, strict, partial(_print_status, report, strict))
 
 
-@click.command(short_help="Check this host and its cluster for problems.")
+@click.command()
 @STATE_DIR
 @OUTPUT
 @STRICT

@@ -116,7 +116,7 @@ def _forward(target: Target, *arguments: str) -> None:
             node.run(*arguments, quiet=node is not nodes[0])
 
 
-@click.group(short_help="Build, load, pull, list and remove images.")
+@click.group()
 def image() -> None:
     """Manage the container images of this node, or of a cluster from `skiff cluster create`.
 

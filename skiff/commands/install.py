@@ -14,7 +14,7 @@ from skiff.node.phases import startup
 from skiff.node.supervisor import launch, unit_membership
 
 
-@click.command(short_help="Install a systemd unit that starts this node at boot.")
+@click.command()
 @STATE_DIR
 def install(state_dir: Path) -> None:
     """Install and enable the systemd unit skiff.service, on a control-plane node or a worker.
@@ -39,7 +39,7 @@ def install(state_dir: Path) -> None:
         click.echo("systemd is not running; the unit takes effect at the next boot with systemd.")
 
 
-@click.command(short_help="Remove the systemd unit.")
+@click.command()
 @STATE_DIR
 def uninstall(state_dir: Path) -> None:
     """Remove skiff.service. The node keeps running, and its data are kept."""

@@ -46,7 +46,7 @@ from skiff.pki.shared_keys import check_key
 from skiff.sized_volumes import pool_file
 
 
-@click.command(cls=ConfigurableCommand, short_help="Join a cluster as a worker or control-plane node.")
+@click.command(cls=ConfigurableCommand)
 @CONFIG
 @DRY_RUN
 @click.option("--server", default="", help="URL of the cluster's apiserver, https://HOST:PORT.")

@@ -24,7 +24,7 @@ from skiff.node.supervisor import launch
 from skiff.pki import certificates, revocation, user_credentials
 
 
-@click.group(short_help="Print, issue, list and revoke kubeconfigs.", invoke_without_command=True)
+@click.group(invoke_without_command=True)
 @STATE_DIR
 @EXTERNAL_SERVER
 @single_option("--user", metavar="NAME", help="Issue a new kubeconfig for this user; requires --role.")

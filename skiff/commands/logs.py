@@ -11,7 +11,7 @@ from skiff.node.config.settings import Layout
 from skiff.node.host import systemd
 
 
-@click.command(short_help="Print a component's log.")
+@click.command()
 @click.argument("service", metavar="COMPONENT")
 @STATE_DIR
 @click.option("-f", "--follow", is_flag=True, help="Stream new lines.")

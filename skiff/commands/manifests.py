@@ -23,7 +23,7 @@ from skiff.node.config import image_pull_environment, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 
 
-@click.group(short_help="Show or apply the manifests directory.")
+@click.group()
 def manifests() -> None:
     """Work with the manifests and Helm charts that this control-plane node keeps applied."""
 

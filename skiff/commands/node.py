@@ -38,7 +38,7 @@ then `skiff certs rotate-encryption-key`, and replace the contents of all Secret
 any repository whose password it had, or the next backup gives it the new keys."""
 
 
-@click.group(short_help="Reboot or remove nodes, or recover from lost quorum.")
+@click.group()
 def node() -> None:
     """Manage the cluster's nodes. Run this on a control-plane node."""
 

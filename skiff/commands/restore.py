@@ -118,7 +118,7 @@ def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
     return namespace
 
 
-@click.command(short_help="Restore the cluster, a namespace, a PVC or a directory.")
+@click.command()
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True), required=False)
 @STATE_DIR
 @REPOSITORY

@@ -29,7 +29,7 @@ from skiff.storage import claim_restore, cluster
 MAX_SUGGESTED = 5
 
 
-@click.command(short_help="Take an application's objects and data back to a backup.")
+@click.command()
 @single_option("--namespace", "-n", required=True, help="The application's namespace.")
 @single_option("--snapshot", metavar="ID", help="The backup to go back to. Without it, the last ones are listed.")
 @click.option(

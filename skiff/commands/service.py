@@ -13,7 +13,7 @@ from skiff.ctl.printing.columns import print_table
 from skiff.rootless.directory import enclosing_node
 
 
-@click.command(short_help="Print the URLs of a Service.")
+@click.command()
 @click.argument("name")
 @STATE_DIR
 @click.option("-n", "--namespace", default="default", show_default=True, help="Namespace of the Service.")

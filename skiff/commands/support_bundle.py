@@ -17,7 +17,7 @@ from skiff.node.config.settings import Layout
 from skiff.node.support_bundle import collection
 
 
-@click.command("support-bundle", short_help="Collect logs and state for a bug report, without secrets.")
+@click.command("support-bundle")
 @click.argument("file", required=False, type=click.Path(dir_okay=False, allow_dash=True, path_type=Path))
 @STATE_DIR
 @TIMEOUT

@@ -36,7 +36,7 @@ from skiff.pki.key_rotation import pending_rotation
 T = TypeVar("T")
 
 
-@click.group(short_help="Create, list and delete join tokens.")
+@click.group()
 def token() -> None:
     """Manage the bootstrap tokens with which nodes join. Run this on a control-plane node."""
 

@@ -102,7 +102,7 @@ PODS = click.option(
 )
 
 
-@click.command(cls=ConfigurableCommand, short_help="Create or start the cluster on this host.")
+@click.command(cls=ConfigurableCommand)
 @CONFIG
 @DRY_RUN
 @STATE_DIR

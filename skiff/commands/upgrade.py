@@ -22,7 +22,7 @@ from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.supervisor import launch, unit_membership
 
 
-@click.command(short_help="Upgrade this node, or all nodes.")
+@click.command()
 @STATE_DIR
 @click.argument(
     "packages", nargs=-1, metavar="[PACKAGE]...", type=click.Path(exists=True, dir_okay=False, path_type=Path)

@@ -58,7 +58,6 @@ LIST_TIMEOUT_SECONDS = 10.0
         "The cluster's PVCs (on a control-plane node)": [command.name for command in volume_transfers.COMMANDS],
         "This node's disk": ("local", "undelete", "purge", "set-directory"),
     },
-    short_help="Show, migrate, fail over and undelete volumes.",
     commands=volume_transfers.COMMANDS,
 )
 def volumes() -> None:

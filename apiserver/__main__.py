@@ -9,6 +9,7 @@ from component_base.listening.listener import listen
 gc.set_threshold(50_000)
 
 import asyncio
+import math
 import os
 import sys
 from pathlib import Path
@@ -90,7 +91,9 @@ async def serve(server_options: options.Options, worker: Worker, max_workers: in
                     spawn(run_until(stop, workers.balance_connections(worker, server.state)), "balance workers")
                 )
             if worker.is_first and not worker.is_alone:
-                pool = workers.WorkerPool(replace(worker, listener=listener.fileno()), max_workers, clock)
+                mebibytes = server_options.values["autoscaled-workers-memory"]
+                memory = math.inf if mebibytes < 0 else mebibytes << 20
+                pool = workers.WorkerPool(replace(worker, listener=listener.fileno()), max_workers, clock, memory)
                 background.append(worker_pool_task := spawn(run_until(stop, pool.run()), "keep workers"))
         await stop.wait()
         if metrics_task is not None:  # a new worker may reuse this index before this one has drained

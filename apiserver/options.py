@@ -73,6 +73,8 @@ def _add_serving_flags(flags: FlagSet) -> None:
     flags.boolean("check", False, "validate the flags and their files, then exit")
     flags.integer("workers", 1, "number of worker processes", minimum=1)
     flags.integer("max-workers", 1, "maximum number of workers under load; 0 means one per CPU", minimum=0)
+    help = "MiB that the workers beyond --workers may take together; -1 means no limit"
+    flags.integer("autoscaled-workers-memory", -1, help, minimum=-1)
     help = "HSTS directives: max-age=SECONDS, includeSubDomains, preload (RFC 6797)"
     flags.add(Flag("strict-transport-security-directives", (), help, "strings", _parse_hsts_directives, repeated=True))
     flags.number("goaway-chance", 0, "fraction of requests after which the client must reconnect")

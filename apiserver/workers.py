@@ -129,10 +129,12 @@ def worker_from_environment() -> Worker | None:
 class WorkerPool:
     """Supervises and autoscales the additional worker processes, once `first` has opened the port.
 
-    The total, including `first`, stays between `first.count` and `max_workers`.
+    The total, including `first`, stays between `first.count` and `max_workers`. Workers beyond `first.count` start only
+    if all of them fit into `memory_bytes`.
     """
 
-    def __init__(self, first: Worker, max_workers: int, clock: Clock) -> None:
+    def __init__(self, first: Worker, max_workers: int, clock: Clock, memory_bytes: float = math.inf) -> None:
+        self._memory_bytes = memory_bytes
         self._first = first
         self._clock = clock
         self._min_workers = first.count
@@ -143,6 +145,7 @@ class WorkerPool:
         self._idle_samples = self._busy_samples = 0
         #: Whether the newest worker was serving at the last sample. Filling its caches does not count as load.
         self._is_settled = False
+        self._has_reported_memory = False
 
     async def run(self) -> None:
         """Scales the worker processes with CPU load until cancelled, then stops them."""
@@ -179,11 +182,22 @@ class WorkerPool:
         )
         required_samples = SCALE_UP_SAMPLES if count + 1 == len(os.sched_getaffinity(0)) else 1
         if was_settled and self._busy_samples >= required_samples and count < self._max_workers:
-            self._is_settled = False
-            self._add()
+            if self._has_memory_for(count + 1):
+                self._is_settled = False
+                self._add()
         elif self._idle_samples > SCALE_DOWN_SAMPLES and count > self._min_workers:
             self._idle_samples = 0
             self._tasks.pop().cancel()
+
+    def _has_memory_for(self, count: int) -> bool:
+        """Returns whether `count` workers fit. Each has the same caches, and so about the size of this one."""
+        needed = (count - self._min_workers) * processes.anonymous_bytes(os.getpid())
+        if needed <= self._memory_bytes:
+            return True
+        if not self._has_reported_memory:
+            self._has_reported_memory = True
+            log.info("busy, but %d workers would need %d MiB of --autoscaled-workers-memory", count, needed >> 20)
+        return False
 
     def _start(self, worker: Worker) -> subprocesses.Process:
         """Starts a worker process with this process's command line."""

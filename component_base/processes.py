@@ -49,6 +49,12 @@ def cpu_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+def anonymous_bytes(pid: int) -> int:
+    """Returns the memory of a process that no file backs, whether resident or swapped out; 0 if it is gone."""
+    fields = [line.split() for line in read_text_or_empty(Path(f"/proc/{pid}/status")).splitlines()]
+    return sum(int(field[1]) << 10 for field in fields if field[0] in ("RssAnon:", "VmSwap:"))
+
+
 def environment_of(pid: int) -> dict[str, str]:
     """Returns the environment variables with which a process was started. Raises OSError if it is gone."""
     entries = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes()).split("\0")

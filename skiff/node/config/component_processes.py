@@ -204,6 +204,7 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         *([f"--disable-admission-plugins={','.join(DYNAMIC_ADMISSION)}"] if settings.import_pending else []),
         "--allow-privileged=true",
         "--max-workers=0",
+        f"--autoscaled-workers-memory={reserved_memory.spare_bytes(settings) // reserved_memory.MIB}",
         "--enable-bootstrap-token-auth=true",
     ]
     client = pki / "apiserver-kubelet-client.crt", pki / "apiserver-kubelet-client.key"

@@ -46,6 +46,12 @@ def reserved_bytes(node: ClusterSettings) -> int:
     return min(Quantity.parse(node.reserved_memory).value(), maximum_bytes(host_bytes()))
 
 
+def spare_bytes(node: ClusterSettings) -> int:
+    """Returns what the reservation has beyond an idle node's needs. Without one, `auto` stands in for it."""
+    reserved = reserved_bytes(node) or default_bytes(node.role, host_bytes())
+    return max(0, reserved - BASE_BYTES[node.role])
+
+
 def kubelet_flags(node: ClusterSettings) -> list[str]:
     if not (size := reserved_bytes(node)):
         return []

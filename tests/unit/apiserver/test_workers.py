@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import math
 import os
 import socket
 import subprocess
@@ -26,7 +27,7 @@ OWN = os.getpid()
 class Host:
     """Workers on so many cores. The process id of a further one is its negative index."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, cores: int) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, cores: int, memory: float = math.inf) -> None:
         self.clock, self.used = ManualClock(), {OWN: 60.0}
         self.started, self.settled = list[int](), [0]
 
@@ -39,7 +40,7 @@ class Host:
         monkeypatch.setattr(processes, "cpu_seconds", self.used.__getitem__)
         monkeypatch.setattr(workers, "accepting_workers", lambda _: self.settled)
         monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(cores))
-        self.keeping = spawn(workers.WorkerPool(workers.Worker(), cores, self.clock).run(), "keep")
+        self.keeping = spawn(workers.WorkerPool(workers.Worker(), cores, self.clock, memory).run(), "keep")
 
     async def look(self, *busy: int, part: float = 1.0, times: int = 1) -> list[int]:
         """The started workers, after these processes have computed for this part of the time."""
@@ -61,6 +62,20 @@ async def test_datastore_reads_do_not_count_as_load(monkeypatch: pytest.MonkeyPa
     assert await host.look(OWN, -1, times=2) == [1]
     host.settled.append(1)
     assert await host.look(OWN, -1) == [1]
+    assert await host.look(OWN, -1) == [1, 2]
+    host.keeping.cancel()
+
+
+async def test_a_worker_starts_only_if_its_memory_fits(monkeypatch: pytest.MonkeyPatch) -> None:
+    size = processes.anonymous_bytes(OWN)
+    assert 10 << 20 < size < 10 << 30
+    host = Host(monkeypatch, 9, memory=1.5 * size)
+    monkeypatch.setattr(processes, "anonymous_bytes", lambda _: size)
+    host.settled += [1, 2]
+    assert await host.look() == []
+    assert await host.look(OWN) == [1]
+    assert await host.look(OWN, -1, times=5) == [1]
+    size //= 2
     assert await host.look(OWN, -1) == [1, 2]
     host.keeping.cancel()
 

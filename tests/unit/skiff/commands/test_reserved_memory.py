@@ -43,6 +43,13 @@ def test_new_root_nodes_reserve_by_role(node: Node, monkeypatch: pytest.MonkeyPa
     assert (reserved(node), findings(node)) == ("0", [])
 
 
+@pytest.mark.parametrize(("choice", "mebibytes"), [("auto", 48), ("0", 48), ("700Mi", 60), ("0.5Gi", 0)])
+def test_added_apiserver_workers_get_what_the_reservation_leaves(node: Node, choice: str, mebibytes: int) -> None:
+    node.up("", f"--reserved-memory={choice}")
+    planned = {process.name: process.argv for process in component_processes.processes(node.saved, node.layout)}
+    assert f"--autoscaled-workers-memory={mebibytes}" in planned["apiserver"]
+
+
 @pytest.mark.parametrize(("choice", "result"), [("auto", "688Mi"), ("0", "0"), ("0.5Gi", "512Mi")])
 def test_an_existing_node_gets_advice_until_its_owner_decides(node: Node, choice: str, result: str) -> None:
     settings.save(node.layout.settings, ClusterSettings(node_name="old"))

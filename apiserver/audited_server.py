@@ -90,11 +90,20 @@ class AuditedExchange(HttpExchange):
     def audits_response_body(self) -> bool:
         return self.record is not None and self.record.needs_response_body
 
-    async def respond_chunks(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
-        if self.audits_response_body:
+    async def respond_chunks(
+        self,
+        status: int,
+        pieces: Iterator[bytes],
+        size: int | None = None,
+        content_type: str = JSON,
+        compress: bool = True,
+    ) -> None:
+        if not self.audits_response_body:
+            await super().respond_chunks(status, pieces, size, content_type, compress)
+        elif content_type == JSON:
             await self.respond_json(status, b"".join(pieces))
         else:
-            await super().respond_chunks(status, pieces, size)
+            await self.respond(status, b"".join(pieces), content_type, compress=compress)
 
     async def respond(
         self, status: int, body: bytes, content_type: str = JSON, extra: Iterable[Header] = (), compress: bool = True

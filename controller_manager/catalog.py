@@ -448,6 +448,8 @@ class ControllerManager:
             self._recorders.append(recorder)
             executor = PlanExecutor(controller_client, self._informers, recorder, clock)
             self.runners.append(ControllerRunner(controller, executor, clock, workers))
+        if (secrets := self._informers.find("/api/v1/secrets")) is not None:
+            secrets.use_watch_list = True  # one list would have all of Helm's releases in memory at once
 
     async def run(self) -> None:
         recorder_tasks = [spawn(recorder.run(), "events") for recorder in self._recorders]

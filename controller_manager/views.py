@@ -438,6 +438,11 @@ class Secret(Struct, frozen=True):
     type: str = ""
     data: dict[str, str] = {}
 
+    def __post_init__(self) -> None:
+        # Helm's releases can be most of a cluster's bytes, and no controller reads them.
+        if self.type == "helm.sh/release.v1":
+            self.data.clear()
+
 
 class ConfigMap(Struct, frozen=True):
     metadata: Meta

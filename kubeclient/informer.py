@@ -117,6 +117,8 @@ class Informer(Generic[V]):
         #: The cache's resourceVersion: the next list, maybe from another apiserver, must not be older. If empty, the
         #: next list is a consistent read.
         self._resource_version = "0"
+        #: Begins with a streaming list even if the client's other informers do not. That needs less memory.
+        self.use_watch_list = False
         self._client = client
         self._clock = clock
         self._rng = rng or system_rng()
@@ -293,8 +295,8 @@ class Informer(Generic[V]):
         can_resume = True
         while True:
             try:
-                if self._client.use_watch_list and self._resource_version == "0":
-                    await self._watch(_WATCH_LIST_PARAMS)
+                if (self.use_watch_list or self._client.use_watch_list) and self._resource_version == "0":
+                    await self._watch_list()
                 else:
                     await self._relist(can_resume and self.synced.is_set() and self._resource_version not in ("", "0"))
                 self.is_served = True
@@ -411,6 +413,15 @@ class Informer(Generic[V]):
         )  # that of a restored store may be lower
         self._advance_revision(self._resource_version)
         self.synced.set()
+
+    async def _watch_list(self) -> None:
+        """Watches from the present objects on. Lists them instead if the apiserver has that feature off."""
+        try:
+            await self._watch(_WATCH_LIST_PARAMS)
+        except StatusError as error:
+            if error.code not in (400, 422):
+                raise
+            await self._relist(check_only=False)
 
     async def _watch(self, start: Mapping[str, str] | None = None) -> None:
         params = {

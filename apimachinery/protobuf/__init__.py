@@ -16,6 +16,8 @@ from apimachinery.schema.nodes import ObjectNode
 MEDIA_TYPE = "application/vnd.kubernetes.protobuf"
 WATCH_MEDIA_TYPE = f"{MEDIA_TYPE};stream=watch"
 PARTIAL = "PartialObjectMetadata"
+#: The envelope's empty contentEncoding and contentType.
+_ENVELOPE_END = wire.encode_bytes_field(3, b"") + wire.encode_bytes_field(4, b"")
 
 
 def unwrap_envelope(data: bytes) -> tuple[str, str, bytes]:
@@ -38,8 +40,12 @@ def _bytes_fields(data: bytes, start: int) -> dict[int, bytes]:
 
 
 def wrap_in_envelope(api_version: str, kind: str, message: bytes) -> bytes:
+    return b"".join((_envelope_opening(api_version, kind, len(message)), message, _ENVELOPE_END))
+
+
+def _envelope_opening(api_version: str, kind: str, message_bytes: int) -> bytes:
     meta = wire.encode_bytes_field(1, api_version.encode()) + wire.encode_bytes_field(2, kind.encode())
-    return b"".join((PREFIX, *map(wire.encode_bytes_field, (1, 2, 3, 4), (meta, message, b"", b""))))
+    return PREFIX + wire.encode_bytes_field(1, meta) + wire.encode_bytes_header(2, message_bytes)
 
 
 def _node(api_version: str, kind: str) -> ObjectNode:
@@ -73,13 +79,18 @@ def encode(obj: dict[str, Any]) -> bytes:
     return wrap_in_envelope(obj.get("apiVersion", ""), obj.get("kind", ""), encode_message(obj))
 
 
-def encode_list(api_version: str, list_kind: str, metadata: dict[str, Any], items: Iterable[bytes]) -> bytes:
-    """Encodes a list from items that are already protobuf messages without envelopes."""
+def encode_list(api_version: str, list_kind: str, metadata: dict[str, Any], items: Iterable[bytes]) -> list[bytes]:
+    """Encodes a list from items that are already protobuf messages without envelopes.
+
+    Returns the pieces of the result, among them the items themselves: a large list is never copied as a whole.
+    """
     meta = _node("v1", "Status").fields["metadata"].node
     assert isinstance(meta, ObjectNode)
-    parts = [wire.encode_bytes_field(1, messages.encode(meta, metadata))]
-    parts.extend(wire.encode_bytes_field(2, item) for item in items)
-    return wrap_in_envelope(api_version, list_kind, b"".join(parts))
+    pieces = [wire.encode_bytes_field(1, messages.encode(meta, metadata))]
+    for item in items:
+        pieces += wire.encode_bytes_header(2, len(item)), item
+    opening = _envelope_opening(api_version, list_kind, sum(map(len, pieces)))
+    return [opening, *pieces, _ENVELOPE_END]
 
 
 def encode_message(obj: dict[str, Any]) -> bytes:

@@ -73,5 +73,10 @@ def encode_bytes_field(number: int, payload: bytes) -> bytes:
     return varint(number << 3 | LENGTH) + varint(len(payload)) + payload
 
 
+def encode_bytes_header(number: int, length: int) -> bytes:
+    """Returns what precedes a payload of `length` bytes in `encode_bytes_field`."""
+    return varint(number << 3 | LENGTH) + varint(length)
+
+
 def encode_double_field(number: int, value: float) -> bytes:
     return varint(number << 3 | FIXED64) + _DOUBLE.pack(value)

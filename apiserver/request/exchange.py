@@ -144,23 +144,31 @@ class HttpExchange:
         await self.start_response(status, headers)
         await self.send({"type": "http.response.body", "body": b"" if self.method == "HEAD" else body})
 
-    async def respond_chunks(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
-        """Streams a JSON response, producing one chunk per event-loop iteration, as fast as the client reads.
+    async def respond_chunks(
+        self,
+        status: int,
+        pieces: Iterator[bytes],
+        size: int | None = None,
+        content_type: str = JSON,
+        compress: bool = True,
+    ) -> None:
+        """Streams a response, producing one chunk per event-loop iteration, as fast as the client reads.
 
         If the total `size` is unknown, all chunks are produced before the response starts.
         """
-        if self.representation.media_type == YAML or size is None:
+        is_yaml = content_type == JSON and self.representation.media_type == YAML
+        if is_yaml or size is None:
             chunks = await _collect_chunks(pieces)
             pieces = iter(chunks)
             size = sum(map(len, chunks))
-        if self.representation.media_type == YAML:
+        if is_yaml:
             await self.respond(status, await asyncio.to_thread(as_yaml, b"".join(pieces)), YAML)
             return
         if size <= CHUNK_BYTES:
-            await self.respond(status, b"".join(pieces))
+            await self.respond(status, b"".join(pieces), content_type, compress=compress)
             return
-        headers = self.response_headers(JSON)
-        if size >= COMPRESS_FROM_BYTES and self.accepts_gzip:
+        headers = self.response_headers(content_type)
+        if compress and size >= COMPRESS_FROM_BYTES and self.accepts_gzip:
             headers += GZIP_HEADERS
             compressor = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)
         else:

@@ -9,6 +9,10 @@ from apiserver.request.query_parameters import list_options
 from apiserver.request.request_info import JSON, PROTOBUF, YAML, prefers_protobuf
 from apiserver.storage.listing import ListPage, ListQuery, parse_continue_token
 from apiserver.verbs.handler_context import HandlerContext, compile_selectors
+from apiserver.verbs.render import STORED_BATCH_BYTES, batch_by_size
+
+#: The mean size of the JSON of large Secrets.
+LARGE_SECRET_BYTES = 4096
 
 
 async def list_objects(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
@@ -28,15 +32,29 @@ async def send_page(context: HandlerContext, exchange: HttpExchange, info: Resou
         and info.custom is None
         and protobuf.supports_kind(info.group, info.version, info.kind)
     )
-    is_repeated = is_cacheable and context.protobuf_cache.admit(info.api_version, page.entries)
-    if exchange.representation.media_type != PROTOBUF and not is_repeated:
+    is_bulk = _has_large_secrets(info, page)
+    is_repeated = is_cacheable and not is_bulk and context.protobuf_cache.admit(info.api_version, page.entries)
+    gains_by_protobuf = is_repeated or (is_cacheable and is_bulk)
+    if exchange.representation.media_type != PROTOBUF and not gains_by_protobuf:
         await exchange.respond_chunks(200, *renderer.list_parts(page))
         return
     try:
-        data = await renderer.protobuf_list(page, context.protobuf_cache if is_cacheable else None)
+        parts = await renderer.protobuf_list(page, context.protobuf_cache if is_cacheable else None)
     except protobuf.WireError as error:
         raise errors.not_acceptable((JSON, YAML)) from error
-    await exchange.respond(200, data, PROTOBUF)
+    chunks = map(b"".join, batch_by_size(parts, STORED_BATCH_BYTES, len))
+    await exchange.respond_chunks(200, chunks, sum(map(len, parts)), PROTOBUF, compress=not is_bulk)
+
+
+def _has_large_secrets(info: ResourceInfo, page: ListPage) -> bool:
+    """Returns whether a list has Secrets that consist mostly of their data, as Helm's releases do.
+
+    Encoding their few fields as protobuf costs less than it saves a single client, which would decode the base64.
+    Such data are compressed or random already, so gzip would take most of the time and save at most a quarter.
+    """
+    if info.plural != "secrets" or info.group or not page.entries:
+        return False
+    return sum(len(entry.payload) for entry in page.entries) >= LARGE_SECRET_BYTES * len(page.entries)
 
 
 async def read_page(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> ListPage:

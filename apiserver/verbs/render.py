@@ -129,8 +129,8 @@ class Renderer:
         head = {"kind": self._info.list_kind, "apiVersion": self._info.api_version, "metadata": metadata}
         return head, b"items", None if self._as_cached else self._join_items
 
-    async def protobuf_list(self, page: ListPage, cache: ProtobufCache | None = None) -> bytes:
-        """Encodes a list page as protobuf. Raises WireError for kinds that have no protobuf form.
+    async def protobuf_list(self, page: ListPage, cache: ProtobufCache | None = None) -> list[bytes]:
+        """Encodes a list page as protobuf, in pieces. Raises WireError for kinds that have no protobuf form.
 
         The `cache` is only for whole objects, without a transform or projection.
         """

@@ -131,7 +131,7 @@ def test_request_bodies_may_be_protobuf() -> None:
 
 def test_lists_and_watches() -> None:
     pods = [protobuf.encode_message({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}}) for name in "ab"]
-    got = protobuf.decode(protobuf.encode_list("v1", "PodList", {"resourceVersion": "7"}, pods))
+    got = protobuf.decode(b"".join(protobuf.encode_list("v1", "PodList", {"resourceVersion": "7"}, pods)))
     assert got["metadata"] == {"resourceVersion": "7"}
     assert [item["metadata"]["name"] for item in got["items"]] == ["a", "b"]
     frame = protobuf.watch_frame("ADDED", protobuf.encode(POD))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import gzip
 from collections.abc import MutableMapping
 from typing import Any
@@ -75,9 +76,9 @@ class RecordedExchange:
         elif message["body"]:
             self.pieces.append(bytes(message["body"]))
 
-    async def list(self, page: ListPage) -> bytes:
+    async def list(self, page: ListPage, kind: str = "ConfigMap") -> bytes:
         self.exchange.negotiate()
-        info = info_of("", "v1", "ConfigMap")
+        info = info_of("", "v1", kind)
         await send_page(_Core(), self.exchange, info, page)  # type: ignore[arg-type]
         return b"".join(self.pieces)
 
@@ -154,7 +155,7 @@ async def test_a_repeated_list_is_protobuf_and_only_changes_are_encoded(monkeypa
     after = await RecordedExchange(accept=accept).list(page)
     assert encode.call_count == 101
     renderer = Renderer(info_of("", "v1", "ConfigMap"), PLAIN, "", ManualClock())
-    assert before != after == await renderer.protobuf_list(page)
+    assert before != after == b"".join(await renderer.protobuf_list(page))
     assert (await RecordedExchange(accept=f"application/json,{protobuf.MEDIA_TYPE}").list(page)).startswith(b"{")
 
 
@@ -163,3 +164,19 @@ def test_the_protobuf_cache_is_bounded() -> None:
     first, second, too_large = (page_of(count).entries for count in (100, 100, 200))
     lists = first, too_large, too_large, first, second, first
     assert [cache.admit("v1", entries) for entries in lists] == [False, False, False, True, False, False]
+
+
+@pytest.mark.parametrize(("size", "is_protobuf"), [(100, False), (100_000, True)])
+async def test_large_secrets_are_sent_as_protobuf_in_pieces_without_gzip(size: int, is_protobuf: bool) -> None:
+    entries, data = [], {"release": base64.b64encode(b"x" * size).decode()}
+    for number in range(1, 21):
+        secret = {"kind": "Secret", "apiVersion": "v1", "metadata": {"name": f"v{number}"}, "data": data}
+        stored = encoding.with_revision(encoding.for_storage(secret), number)
+        entries.append(CacheEntry(f"a/v{number}", stored, number, Indexer().summary(stored)))
+    requested = RecordedExchange(accept=f"{PROTOBUF},application/json", accept_encoding="gzip")
+    body = await requested.list(ListPage(entries, 21), "Secret")
+    decoded = protobuf.decode(body) if is_protobuf else orjson.loads(body)
+    assert [item["data"] for item in decoded["items"]] == [data] * 20
+    assert requested.head[b"content-type"].decode() == (PROTOBUF if is_protobuf else JSON)
+    assert int(requested.head[b"content-length"]) == len(body)
+    assert max(map(len, requested.pieces)) < 2 * STORED_BATCH_BYTES

@@ -8,11 +8,13 @@ from typing import Any
 
 import httpx
 import jwt
+import msgspec
 import pytest
 
 from apimachinery import timestamps
 from controller_manager import catalog
 from controller_manager.bootstrap_tokens import CLUSTER_INFO, BootstrapSigner, TokenCleaner
+from controller_manager.views import Secret
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from tests.unit.controller_manager.caches import NOW, Caches, deletes
@@ -102,3 +104,9 @@ def test_both_run_only_when_they_are_named() -> None:
     assert not both & set(catalog.enabled_controllers(("*",)))
     assert both <= set(catalog.enabled_controllers(("*", *both)))
     assert len(catalog.enabled_controllers(("*", *both))) == len(catalog.CONTROLLER_DESCRIPTORS)
+
+
+@pytest.mark.parametrize(("secret_type", "kept"), [("helm.sh/release.v1", {}), ("Opaque", {"release": "YQ=="})])
+def test_the_data_of_helm_releases_are_not_cached(secret_type: str, kept: dict[str, str]) -> None:
+    stored = {"metadata": {"name": "a"}, "type": secret_type, "data": {"release": "YQ=="}}
+    assert msgspec.json.decode(msgspec.json.encode(stored), type=Secret).data == kept

@@ -123,6 +123,17 @@ async def test_a_watch_that_begins_with_the_present_objects_saves_the_list(
     task.cancel()
 
 
+async def test_a_list_follows_if_the_apiserver_has_no_streaming_lists(api: MemoryApi, clock: ManualClock) -> None:
+    informer = Informer(api.client(), PODS, Pod, clock, rng=seeded(1))
+    informer.use_watch_list = True
+    api.put(f"{PODS}/a", body("a"))
+    api.refuse = [StatusError(422, "Invalid", "sendInitialEvents is forbidden for watch")]
+    task = asyncio.ensure_future(informer.run())
+    await until(informer.synced.is_set)
+    assert (len(informer), api.refuse) == (1, [])
+    task.cancel()
+
+
 async def test_failed_list_is_retried(api: MemoryApi, informer: Informer[Pod], clock: ManualClock) -> None:
     await until(lambda: len(api.log) == 2)
     api.refuse = [service_unavailable("starting"), service_unavailable("starting")]

@@ -124,6 +124,7 @@ def up(
     """Build the images, start the SERVICES (default: all) that have changed or do not run, and print their URLs.
 
     Uses the current context. Without one, starts a rootless cluster in ~/.local/state/skiff/compose.
+    --watch never reruns a one-time task, and applies no edit of the Compose files or their variables.
     """
     if flags["watch"] and flags["dry_run"]:
         raise click.UsageError("pass either --watch or --dry-run")
@@ -144,7 +145,7 @@ def up(
 
     async def run(session: Session, objects: ProjectObjects) -> None:
         if flags["watch"]:
-            await develop.Watcher(session, objects, cluster, selection, reload).run(options)
+            await develop.Watcher(session, objects, cluster, selection).run(options)
         await lifecycle.up(objects, cluster, options)
         if not options.dry_run:
             prefix = f"KUBECONFIG={cluster.rootless.kubeconfig} " if cluster.rootless else ""
@@ -353,12 +354,14 @@ def exec_command(selection: Selection, /, service: str, command: tuple[str, ...]
 @NO_TTY
 @click.option("-u", "--user", metavar="USER[:GROUP]", help="Run as this user.")
 @click.option("--entrypoint", type=shlex.split, metavar="COMMAND", help="Replace the entrypoint.")
-@_implied("--rm", "--build", "-i", "--interactive", "-t", "--tty")
+@click.option("--build", is_flag=True, help="Build the images even if they exist, also those of the dependencies.")
+@_implied("--rm", "-i", "--interactive", "-t", "--tty")
 @click.pass_obj
 def run_command(selection: Selection, /, service: str, command: tuple[str, ...], **options: Any) -> None:
     """Start the dependencies of SERVICE, run COMMAND in a new pod, and exit with its code.
 
     The pod publishes no ports. It is removed afterwards with its anonymous volumes, as with Docker's --rm.
+    As in Docker, only missing images are built, and dependencies that have completed run again.
     """
     cluster = target.select(options["state_dir"])
     project = load(selection, [service], dependencies=not options["no_deps"])
@@ -371,7 +374,8 @@ def run_command(selection: Selection, /, service: str, command: tuple[str, ...],
     definition |= {key: value for key, value in overrides.items() if value}
 
     async def run(session: Session, objects: ProjectObjects) -> int:
-        documents = await lifecycle.up(objects, cluster, UpOptions(one_off=service, quiet_build=True))
+        built = None if options["build"] else ()
+        documents = await lifecycle.up(objects, cluster, UpOptions(one_off=service, quiet_build=True, build=built))
         (workload,) = (each for each in documents if each.kind in WORKLOADS and each.service == service)
         return await execute.in_new_pod(session, objects, workload, _uses_tty(options["no_tty"]))
 

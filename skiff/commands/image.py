@@ -20,6 +20,7 @@ from component_base import subprocesses
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
+from cri_shim.images.dockerfile.options import NO_CONTEXT_SYMLINKS
 from cri_shim.images.dockerfile.syntax import may_write_to_context
 from cri_shim.images.dockerfile.versions import DISCARDS_WRITES_TO_MOUNTS, parse_version
 from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
@@ -222,6 +223,7 @@ def _load_archive(target: Target, archive: Path, name: str) -> None:
 )
 @click.option("--build-arg", "build_args", multiple=True, metavar="NAME=VALUE", help="Set an ARG; can be repeated.")
 @click.option("--restart-hints/--no-restart-hints", default=True, help="Name the workloads that run the old image.")
+@click.option(NO_CONTEXT_SYMLINKS, is_flag=True, hidden=True)
 @with_target
 def build(
     target: Target,
@@ -230,6 +232,7 @@ def build(
     dockerfile: Path | None,
     build_args: tuple[str, ...],
     restart_hints: bool,
+    no_context_symlinks: bool,
 ) -> None:
     """Build an image into this node's containerd and print its name.
 
@@ -253,6 +256,8 @@ def build(
         _check_engine_keeps_context(target, file)
         _build_with_engine(target, tags, [f"--file={file}", *options, context])
         return
+    if no_context_symlinks:
+        options.append(NO_CONTEXT_SYMLINKS)
     builder = _builder(target)
     _add_images(target, lambda images: builder.build(images, tags, file, context, options), restart_hints)
 

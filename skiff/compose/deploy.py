@@ -5,7 +5,7 @@ import copy
 import hashlib
 import json
 import uuid
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
@@ -41,7 +41,7 @@ SETTLE_ATTEMPTS = 15
 PROGRESS_SECONDS = 15.0
 #: An annotation of a Deployment that was scaled to zero because its task has completed.
 EXITED = "skiff.dev/compose-exited"
-#: An annotation of a workload that changes whenever `up` gives it new pods.
+#: An annotation of a workload that changes whenever `up` gives it new pods, unless it only repeats an awaited task.
 START_ID = "skiff.dev/compose-start-id"
 #: Followed by a dependency with `restart: true`: an annotation with its START_ID when this workload was last applied.
 DEPENDENCY_PREFIX = "dependency.compose.skiff.dev/"
@@ -54,9 +54,14 @@ _APPLY = {"fieldManager": "skiff-compose", "force": "true", "fieldValidation": "
 
 
 class Deployer:
-    """Manages one project in one cluster."""
+    """Manages one project in one cluster.
 
-    def __init__(self, objects: ProjectObjects) -> None:
+    `on_wait` is called between the polls for a service, with its name and the seconds waited. It may raise an
+    exception to end the wait, which leaves no workload half replaced.
+    """
+
+    def __init__(self, objects: ProjectObjects, on_wait: Callable[[str, float], None] | None = None) -> None:
+        self._on_wait = on_wait
         self._objects = objects
         self._client = objects.client
         self._project = objects.project
@@ -237,7 +242,7 @@ class Deployer:
     async def _dependency_annotations(self, name: str) -> dict[str, str]:
         """Returns the current START_IDs of the enabled dependencies that restart a service, by annotation."""
         return {
-            DEPENDENCY_PREFIX + object_name(other): _start_ids(await self._objects.workload(other)).get(START_ID, "")
+            DEPENDENCY_PREFIX + object_name(other): start_id(await self._objects.workload(other))
             for other, dependency in self._project.dependencies(name).items()
             if dependency.get("restart")
         }
@@ -250,11 +255,12 @@ class Deployer:
         pods = await self._pods(document, revision)
         recorded = _start_ids(existing)
         dependencies = await self._dependency_annotations(name)
-        is_forced |= any(recorded.get(key, "") != start_id for key, start_id in dependencies.items())
+        is_forced |= any(recorded.get(key, "") != current for key, current in dependencies.items())
+        is_changed = is_forced or existing is None or _revision(existing["spec"]["template"]) != revision
         if existing is None:
             self._report(f"starting {name}")
             self.started.add(name)
-        elif is_forced or _revision(existing["spec"]["template"]) != revision or _must_start(existing, pods, rerun):
+        elif is_changed or _must_start(existing, pods, rerun):
             self._report(f"restarting {name}")
             await anonymous_volumes.rescue(self._objects, document)
             self.started.add(name)
@@ -273,7 +279,8 @@ class Deployer:
                 elif container_status(pod).get("restartCount"):
                     self._project.warnings.append(f"{name} has exited and was restarted. {WRITABLE_LAYER}")
         manifest["metadata"]["annotations"] = {**recorded, **dependencies, EXITED: ""}
-        if name in self.started:
+        # As in Docker, the repeat of an unchanged task restarts no dependent.
+        if name in self.started and (is_changed or not self._project.must_complete(name)):
             manifest["metadata"]["annotations"][START_ID] = str(uuid.uuid4())
         await self._client.patch(document.path, manifest, APPLY_PATCH, _APPLY)
 
@@ -288,7 +295,7 @@ class Deployer:
         name = document.service
         if document.kind == "Job" or name not in self.started or self._project.restart_policy(name)[0]:
             return
-        if pods and all(_last_exit_code(pod) == 0 for pod in pods):
+        if pods and all(last_exit_code(pod) == 0 for pod in pods):
             patch = {"metadata": {"annotations": {EXITED: "true"}}, "spec": {"replicas": 0}}
             await self._client.patch(document.path, patch)
             self._stopped.add(name)
@@ -325,7 +332,14 @@ class Deployer:
             if now - reported > PROGRESS_SECONDS:
                 self._report(f"waiting for {document.service}")
                 reported = now
+            if self._on_wait:
+                self._on_wait(document.service, now - start)
             await asyncio.sleep(POLL_SECONDS)
+
+
+def start_id(workload: Obj | None) -> str:
+    """Returns a workload's START_ID, or "" if it has none."""
+    return _start_ids(workload).get(START_ID, "")
 
 
 def _start_ids(workload: Obj | None) -> dict[str, str]:
@@ -360,7 +374,8 @@ def _has_exited(pod: Obj) -> bool:
     return pod["status"].get("phase") in ("Succeeded", "Failed")
 
 
-def _last_exit_code(pod: Obj) -> int | None:
+def last_exit_code(pod: Obj) -> int | None:
+    """Returns the exit code of a service's container or of its predecessor, or None if none has exited."""
     states = (container_status(pod).get(key, {}) for key in ("state", "lastState"))
     return next((state["terminated"]["exitCode"] for state in states if "terminated" in state), None)
 

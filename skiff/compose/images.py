@@ -10,19 +10,27 @@ from pathlib import Path
 
 from apimachinery import Obj
 from component_base import subprocesses
+from component_base.durability import write_private
 from component_base.suggested_commands import shell_command
 from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
-from skiff.compose.project import Project
+from skiff.compose.definition import PinnedPaths
+from skiff.compose.project import Project, limited
 from skiff.compose.target import Target
 from skiff.errors import CommandError
 
 
 def build_all(
-    project: Project, names: Collection[str], target: Target, report: Callable[[str], None], quiet: bool = False
+    project: Project,
+    names: Collection[str],
+    target: Target,
+    report: Callable[[str], None],
+    quiet: bool = False,
+    pinned: PinnedPaths | None = None,
 ) -> None:
     """Builds the images of the services `names`, once for equal `build` sections. Raises CommandError.
 
-    With `quiet`, a build that succeeds prints only its warnings.
+    With `quiet`, a build that succeeds prints only its warnings. With `pinned`, a symbolic link that replaces a
+    context or a secret's file fails the build, even if it appears after the build has begun.
     """
     groups: dict[str, list[str]] = {}
     for name in project.start_order():
@@ -32,14 +40,41 @@ def build_all(
         report(f"building {', '.join(group)}")
         build = project.services[group[0]]["build"]
         tags = dict.fromkeys([*map(project.image, group), *build.get("tags", ())])
-        with tempfile.NamedTemporaryFile("w", prefix="Dockerfile-") as inline:
+        with tempfile.TemporaryDirectory(prefix="skiff-build-") as directory:
             dockerfile = Path(build["context"], build.get("dockerfile", "Dockerfile"))
             if "dockerfile_inline" in build:
-                print(build["dockerfile_inline"], file=inline, flush=True)
-                dockerfile = Path(inline.name)
-            flags = *(f"--tag={tag}" for tag in tags), f"--file={dockerfile}", *build_options(project, build)
-            arguments = "build", "--no-restart-hints", *flags, build["context"]
-            _skiff_image(target, *arguments, variables=project.variables, quiet=quiet)
+                dockerfile = Path(directory, "Dockerfile")
+                write_private(dockerfile, f"{build['dockerfile_inline']}\n".encode())
+            flags = ["--no-restart-hints", *(f"--tag={tag}" for tag in tags), f"--file={dockerfile}"]
+            secrets = project.model.get("secrets", {})
+            if pinned:
+                build, secrets = _pin_contexts(build, pinned), _copy_secrets(build, secrets, pinned, Path(directory))
+                flags.append("--no-context-symlinks")
+            flags += build_options(build, secrets)
+            _skiff_image(target, "build", *flags, build["context"], variables=project.variables, quiet=quiet)
+
+
+def _pin_contexts(build: Obj, pinned: PinnedPaths) -> Obj:
+    """Returns a `build` section whose directories have paths without symbolic links."""
+    contexts = dict(build.get("additional_contexts", {}))
+    for name, source in contexts.items():
+        if source.startswith("/"):
+            contexts[name] = str(pinned.real(Path(source)))
+    return build | {"context": str(pinned.real(Path(build["context"]))), "additional_contexts": contexts}
+
+
+def _copy_secrets(build: Obj, secrets: Obj, pinned: PinnedPaths, directory: Path) -> Obj:
+    """Returns the section `secrets`, with copies in `directory` for the files of this build. Raises CommandError."""
+    copies = dict(secrets)
+    for index, use in enumerate(build.get("secrets", ())):
+        if file := secrets[use["source"]].get("file"):
+            copy = directory / f"secret-{index}"
+            try:
+                write_private(copy, limited(pinned.read(Path(file))))
+            except (OSError, ValueError) as error:
+                raise CommandError(f"secrets.{use['source']}: {error}") from error
+            copies[use["source"]] = {"file": str(copy)}
+    return copies
 
 
 def read_all(project: Project, target: Target, report: Callable[[str], None]) -> None:
@@ -71,6 +106,14 @@ def read_all(project: Project, target: Target, report: Callable[[str], None]) ->
         raise CommandError(f"the node lacks {', '.join(sorted(missing))}; run `skiff compose build`")
 
 
+def to_build(project: Project, requested: Collection[str], target: Target) -> set[str]:
+    """Returns `requested`, and the services that Docker builds unasked: for a missing image or `pull_policy: build`."""
+    others = {name for name, service in project.services.items() if "build" in service and name not in requested}
+    found = _find(project, target) if others else {}
+    needed = {name for name in others if name not in found or project.services[name].get("pull_policy") == "build"}
+    return {*requested, *needed}
+
+
 def _find(project: Project, target: Target) -> dict[str, Obj]:
     """Returns the node's images by service."""
     items = json.loads(_skiff_image(target, "list", "--output=json"))["items"]
@@ -92,8 +135,8 @@ def build_keys(service: Obj) -> Obj:
     return {key: service[key] for key in ("build", "image") if key in service}
 
 
-def build_options(project: Project, build: Obj) -> list[str]:
-    """Returns the options of `skiff image build` for a service's `build` section."""
+def build_options(build: Obj, secrets: Obj) -> list[str]:
+    """Returns the options of `skiff image build` for a service's `build` section and the project's `secrets`."""
     options = [
         f"--{flag}={name}={value}"
         for key, flag in (("args", "build-arg"), ("labels", "label"), ("additional_contexts", "build-context"))
@@ -104,7 +147,7 @@ def build_options(project: Project, build: Obj) -> list[str]:
     if "target" in build:
         options.append(f"--target={build['target']}")
     for use in build.get("secrets", ()):
-        secret = project.model["secrets"][use["source"]]
+        secret = secrets[use["source"]]
         source = f"src={secret['file']}" if "file" in secret else f"env={secret['environment']}"
         options.append(f"--secret=id={use.get('target') or use['source']},{source}")
     return options

@@ -23,6 +23,7 @@ from skiff.compose import (
     urls,
 )
 from skiff.compose.containers import readiness_probe
+from skiff.compose.definition import PinnedPaths
 from skiff.compose.deploy import COMPLETED, HEALTHY, STARTED, WRITABLE_LAYER, Deployer
 from skiff.compose.documents import WORKLOADS, Document
 from skiff.compose.objects import ProjectObjects, is_used, name_of, service_of
@@ -43,7 +44,7 @@ class UpOptions:
     #: Whether unchanged services that have completed run again.
     rerun: bool = True
     quiet_build: bool = False
-    #: The services to build; None for all.
+    #: The services to build even if their image exists; None for all.
     build: Collection[str] | None = None
     #: The services that get new pods even if they are unchanged.
     restart: Collection[str] = ()
@@ -53,6 +54,8 @@ class UpOptions:
     renew: Collection[str] = ()
     #: The service of `skiff compose run`. It gets its volumes, secrets and configs, but is not started.
     one_off: str = ""
+    #: For a watch: the only places from which builds may read.
+    pinned: PinnedPaths | None = None
 
 
 def print_warnings(project: Project) -> None:
@@ -63,10 +66,15 @@ def print_warnings(project: Project) -> None:
             click.echo(f"warning: {warning}", err=True)
 
 
-async def up(objects: ProjectObjects, cluster: target.Target, options: UpOptions) -> list[Document]:
-    """Checks, builds and applies the project, and prints its URLs. Returns its documents."""
+async def up(
+    objects: ProjectObjects, cluster: target.Target, options: UpOptions, deployer: Deployer | None = None
+) -> list[Document]:
+    """Checks, builds and applies the project, and prints its URLs. Returns its documents.
+
+    A caller passes its own `deployer` to interrupt waits, or to learn how far a failed call has come.
+    """
     project = objects.project
-    deployer = Deployer(objects)
+    deployer = deployer or Deployer(objects)
     nodes = (await objects.client.get("/api/v1/nodes"))["items"]
     project.cluster = target.facts(cluster, nodes)
     orphans = await objects.orphans(options.remove_orphans)
@@ -116,8 +124,8 @@ async def up(objects: ProjectObjects, cluster: target.Target, options: UpOptions
 
 def _prepare_images(objects: ProjectObjects, cluster: target.Target, nodes: list[Obj], options: UpOptions) -> None:
     project = objects.project
-    names = project.services if options.build is None else options.build
-    images.build_all(project, names, cluster, objects.report, options.quiet_build)
+    names = project.services if options.build is None else images.to_build(project, options.build, cluster)
+    images.build_all(project, names, cluster, objects.report, options.quiet_build, options.pinned)
     if target.is_local(cluster, nodes) or contexts.current_cluster():
         images.read_all(project, cluster, objects.report)
     warn_of_unread_images(project)
@@ -148,8 +156,8 @@ def _report_differences(objects: ProjectObjects, documents: Sequence[Document], 
         objects.report(f'Unlike in Docker, {names} will restart after an exit; give one-time tasks `restart: "no"`')
     services = [document.service for document in new]
     if names := ", ".join(name for name in services if "build" in project.services[name]):
-        objects.report(f"Unlike in Docker, `up` and `run` always build {names}, and any restart uses the newest build")
-    if names := ", ".join(name for name in services if _has_copied_files(project, name)):
+        objects.report(f"Unlike in Docker, `up` always builds {names}, and any restart uses the newest build")
+    if names := ", ".join(name for name in services if project.files(name)):
         objects.report(f"Unlike in Docker, edited secrets and configs reach {names} only with `up` or `restart`")
     if names := ", ".join(name for name in services if _has_volume_without_root(project, name)):
         objects.report(f"Unlike in Docker, {names} can write to a new volume even if the image lacks its directory")
@@ -166,12 +174,6 @@ def _has_volume_without_root(project: Project, name: str) -> bool:
     user = service.get("user") or project.image_config(name).get("User") or "root"
     has_volume = any(mount["type"] == "volume" and not mount.get("read_only") for mount in service.get("volumes", ()))
     return has_volume and user.partition(":")[0] not in ("0", "root")
-
-
-def _has_copied_files(project: Project, name: str) -> bool:
-    """Returns whether a service has a secret or config from a file."""
-    uses = ((section, use) for section in ("secrets", "configs") for use in project.services[name].get(section, ()))
-    return any("file" in project.model[section][use["source"]] for section, use in uses)
 
 
 def _condition(project: Project, name: str, options: UpOptions) -> str:

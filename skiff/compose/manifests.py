@@ -64,7 +64,7 @@ def _workload(project: Project, name: str, pod: Obj) -> Document:
     template = {"metadata": compact(labels=labels, annotations=_annotations(project, name)), "spec": pod}
     replicas = project.replicas(name)
     policy, retries = project.restart_policy(name)
-    if policy in ("no", "on-failure") or project.must_complete(name):
+    if project.is_job(name):
         kind = "Job"
         comment = f"The service {name}. A Job runs its container until it has completed."
         default = AWAITED_RETRIES if project.must_complete(name) else UNLIMITED_RETRIES

@@ -1,5 +1,6 @@
 """Loads a Compose project. `docker-compose config` parses, interpolates, merges and normalizes its files."""
 
+import copy
 import functools
 import hashlib
 import json
@@ -86,6 +87,8 @@ class Project:
     images: dict[str, Obj] = field(default_factory=dict)
     #: The PVC of each anonymous volume, by service and path. With "", each pod has an emptyDir instead.
     anonymous_claims: dict[tuple[str, str], str] = field(default_factory=dict)
+    #: For bind mounts whose source a container could replace with a link: the hostPath and subPath, by source.
+    nested_binds: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     @property
     def namespace(self) -> str:
@@ -141,6 +144,29 @@ class Project:
             other.get("depends_on", {}).get(name, {}).get("condition") for other in self.all_services.values()
         ]
         return "service_completed_successfully" in conditions
+
+    def is_job(self, name: str) -> bool:
+        """Returns whether a service stays stopped once it has exited with 0."""
+        return self.restart_policy(name)[0] in ("no", "on-failure") or self.must_complete(name)
+
+    def files(self, name: str) -> dict[tuple[str, str], Path]:
+        """Returns the files of a service's secrets and configs, by their key in `contents`."""
+        files = {}
+        for section in ("secrets", "configs"):
+            for use in self.services[name].get(section, ()):
+                if file := self.model[section][use["source"]].get("file"):
+                    files[section, use["source"]] = Path(file)
+        return files
+
+    def only(self, names: Collection[str]) -> "Project":
+        """Returns a copy in which all other services are inactive, as with --no-deps. It repeats no warning."""
+        project = copy.deepcopy(self)
+        project.printed_warnings = self.printed_warnings
+        services = project.services
+        project.model["services"] = {name: service for name, service in services.items() if name in names}
+        if others := {name: service for name, service in services.items() if name not in names}:
+            project.inactive = (project.inactive or {}) | others
+        return project
 
     def start_order(self) -> list[str]:
         """Returns the services, each after its dependencies. Docker Compose has rejected cycles."""
@@ -220,7 +246,32 @@ def load(selection: Selection, services: Sequence[str] = (), dependencies: bool 
                 project.contents[section, name] = _content(project.model[section][name], project.variables)
             except (OSError, ValueError) as error:
                 project.errors.append(f"{section}.{name}: {error}")
+    project.nested_binds = find_nested_binds(project)
     return project
+
+
+def find_nested_binds(project: Project) -> dict[str, tuple[str, str]]:
+    """Returns the value for `Project.nested_binds`.
+
+    The node follows the links of a hostPath at each start of a container, but lets no subPath leave its volume.
+    """
+    mounts = [mount for service in project.all_services.values() for mount in service.get("volumes", ())]
+    binds = [mount for mount in mounts if mount["type"] == "bind"]
+    writable = {Path(os.path.realpath(mount["source"])) for mount in binds if not mount.get("read_only")}
+    # Who can write to these controls the host anyway.
+    writable = {path for path in writable if path.parts[1:2] not in ((), ("dev",), ("proc",), ("run",), ("sys",))}
+    nested = {}
+    for source in (mount["source"] for mount in binds):
+        real = Path(os.path.realpath(source))
+        if outer := writable.intersection(real.parents):
+            nested[source] = str(min(outer)), str(real.relative_to(min(outer)))
+        elif real != Path(source) and any(_is_in(parent, writable) for parent in Path(source).parents):
+            nested[source] = str(real), ""  # the user's own link out of a writable directory
+    return nested
+
+
+def _is_in(path: Path, directories: Collection[Path]) -> bool:
+    return any(map(Path(os.path.realpath(path)).is_relative_to, directories))
 
 
 def _variables(selection: Selection, model: Obj) -> dict[str, str]:
@@ -251,7 +302,11 @@ def _content(definition: Obj, variables: dict[str, str]) -> bytes:
     if "file" not in definition:
         return str(definition.get("content", "")).encode()
     with Path(definition["file"]).open("rb") as file:
-        content = file.read(MAX_FILE_BYTES + 1)
+        return limited(file.read(MAX_FILE_BYTES + 1))
+
+
+def limited(content: bytes) -> bytes:
+    """Returns the content of a secret's or config's file. Raises ValueError if it is too large."""
     if len(content) > MAX_FILE_BYTES:
         raise ValueError("the file is larger than 1 MiB; use a bind mount")
     return content

@@ -198,8 +198,9 @@ class PodStorage:
     def _add_bind(self, mount: Obj) -> None:
         if mount["source"].endswith("/docker.sock"):
             self._project.errors.append(f"services.{self._name}.volumes: a cluster has no Docker socket")
-        volume = self._volume(mount["target"], {"hostPath": {"path": mount["source"]}})
-        self._mount(volume, mount["target"], readOnly=mount.get("read_only"))
+        path, sub_path = self._project.nested_binds.get(mount["source"], (mount["source"], ""))
+        volume = self._volume(mount["target"], {"hostPath": {"path": path}})
+        self._mount(volume, mount["target"], readOnly=mount.get("read_only"), subPath=sub_path or None)
 
     def _add_tmpfs(self, target: str, size: str | None) -> None:
         self._mount(self._volume(target, {"emptyDir": compact(medium="Memory", sizeLimit=size)}), target)

@@ -2,27 +2,32 @@
 
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from apimachinery import Obj
 from cri_shim.images.dockerfile.ignore_rules import IgnoreRules
-from skiff.compose.project import Project, Selection
+from skiff.compose import tasks
+from skiff.compose.project import Project
 from skiff.errors import CommandError
 
 _SKIPPED = ["**/.git", "**/.hg", "**/.venv", "**/node_modules", "**/__pycache__", "**/*.sw[px]", "**/*~"]
-_PROJECT_FILES = ("*compose*.y*ml", "*.env", ".env*")
+#: An action besides those of `develop.watch`: applies the service without a build.
+APPLY = "apply"
+#: An action besides those of `develop.watch`: only says that the service is outdated, if it is a task.
+REPORT = "report"
 
 
 class Rule(NamedTuple):
-    """What a file's change causes. Without a service, the whole project is applied again."""
+    """What a file's change causes. Without a service, only a warning that the user must apply the change."""
 
     service: str = ""
-    #: An action of `develop.watch`.
+    #: An action of `develop.watch`, APPLY or REPORT.
     action: str = "rebuild"
     #: For the sync actions: the watched file or directory, and its path in the container.
+    #: For APPLY: the file of a secret or config, if that is the reason.
     source: Path = Path()
     target: str = ""
     #: For sync+exec.
@@ -35,10 +40,10 @@ Change = tuple[Rule, Path]
 FileStates = dict[Change, tuple[int, int, int]]
 
 
-def scan(project: Project, selection: Selection) -> FileStates:
-    """Returns the state of all watched files and directories."""
+def scan(project: Project, definition: Collection[Path] = ()) -> FileStates:
+    """Returns the state of all watched files and directories. `definition` has the files that define the project."""
     states = {}
-    for rule, path in (*((Rule(), path) for path in _project_files(project, selection)), *_source_files(project)):
+    for rule, path in (*((Rule(), path) for path in definition), *_source_files(project, definition)):
         with suppress(OSError):
             info = path.lstat() if rule.target else path.stat()
             # A directory's time also changes with its ignored files.
@@ -56,17 +61,12 @@ def changes(before: FileStates, after: FileStates) -> set[Change]:
 def newly_ignored(before: FileStates, after: FileStates) -> set[Change]:
     """Returns the files that still exist but are no longer watched. Only for a build is that a change."""
     gone = before.keys() - after.keys()
-    return {(rule, path) for rule, path in gone if rule.action != "rebuild" and os.path.lexists(path)}
+    return {(rule, path) for rule, path in gone if rule.action not in ("rebuild", REPORT) and os.path.lexists(path)}
 
 
-def _project_files(project: Project, selection: Selection) -> Iterator[Path]:
-    files = *selection.files, *selection.env_files
-    yield from files
-    for directory in {selection.directory, *(file.parent for file in files)}:
-        for pattern in _PROJECT_FILES:
-            yield from directory.glob(pattern)
-    for section in ("secrets", "configs"):
-        yield from (Path(entry["file"]) for entry in project.model.get(section, {}).values() if "file" in entry)
+def has_rules(project: Project) -> bool:
+    """Returns whether some service has `develop.watch`. Then the others are left alone, as in Docker."""
+    return any(service.get("develop", {}).get("watch") for service in project.all_services.values())
 
 
 def _rule(service: str, entry: Obj) -> Rule:
@@ -75,27 +75,53 @@ def _rule(service: str, entry: Obj) -> Rule:
     return Rule(service, entry["action"], Path(entry["path"]), target, command, bool(entry.get("initial_sync")))
 
 
-def _source_files(project: Project) -> Iterator[Change]:
-    for name in project.services:
+def _source_files(project: Project, definition: Collection[Path]) -> Iterator[Change]:
+    for name, service in project.services.items():
+        is_watched = bool(service.get("develop", {}).get("watch")) or not has_rules(project)
+        for file in project.files(name).values():
+            yield (Rule(name, APPLY, file) if is_watched else Rule()), file
         try:
-            yield from _service_files(project, name)
+            if is_watched:
+                yield from _service_files(project, name, definition)
+            if tasks.may_be_task(project, name):
+                yield from ((Rule(name, REPORT), path) for path in _task_files(project, name))
         except (OSError, ValueError) as error:
             raise CommandError(f"cannot watch the files of {name}: {error}") from error
 
 
-def _service_files(project: Project, name: str) -> Iterator[Change]:
+def _build_files(build: Obj) -> tuple[Path, Path, IgnoreRules]:
+    """Returns the context, the Dockerfile and the rules of .dockerignore."""
+    context = Path(build["context"])
+    dockerfile = context / build.get("dockerfile", "Dockerfile")
+    return context, dockerfile, IgnoreRules.load(context, dockerfile)
+
+
+def _task_files(project: Project, name: str) -> Iterator[Path]:
+    """Yields a service's secrets and configs, and the sources of its image, which another service may build."""
+    yield from project.files(name).values()
+    mounts = [mount for owner, mount in project.bind_mounts() if owner == name and not mount.get("read_only")]
+    output = [Path(mount["source"]) for mount in mounts]
+    for other, service in project.services.items():
+        if "build" in service and tasks.image_names(project, name) & tasks.image_names(project, other):
+            context, dockerfile, ignored = _build_files(service["build"])
+            yield dockerfile
+            yield from _walk(context, [(context, ignored), (context, _rules({}))], output)
+            return
+
+
+def _service_files(project: Project, name: str, definition: Collection[Path]) -> Iterator[Change]:
     service = project.services[name]
     entries = service.get("develop", {}).get("watch", ())
     filters = []
     if build := service.get("build"):
-        context = Path(build["context"])
-        dockerfile = context / build.get("dockerfile", "Dockerfile")
-        filters.append((context, IgnoreRules.load(context, dockerfile)))
+        context, dockerfile, ignored = _build_files(build)
+        filters.append((context, ignored))
         yield from ((Rule(name), path) for path in (dockerfile, context / ".dockerignore"))
         if not entries:
             # Containers see these at once, and their own writes would cause endless rebuilds.
             writable = [Path(mount["source"]) for _, mount in project.bind_mounts() if not mount.get("read_only")]
-            yield from ((Rule(name), path) for path in _walk(context, [*filters, (context, _rules({}))], writable))
+            paths = _walk(context, [*filters, (context, _rules({}))], {*writable, *definition})
+            yield from ((Rule(name), path) for path in paths)
     for entry in entries:
         rule = _rule(name, entry)
         # A sync must not overwrite its own source, or take its own writes for changes.
@@ -129,7 +155,7 @@ def _rules(entry: Obj) -> IgnoreRules:
     return IgnoreRules("\n".join([*included, *_SKIPPED, *entry.get("ignore", ())]))
 
 
-def _walk(root: Path, filters: Sequence[tuple[Path, IgnoreRules]], excluded: Sequence[Path]) -> Iterator[Path]:
+def _walk(root: Path, filters: Sequence[tuple[Path, IgnoreRules]], excluded: Collection[Path]) -> Iterator[Path]:
     """Yields the paths below `root` that no filter ignores. Each filter has the directory to which its rules refer."""
     if root.is_file():
         yield root

@@ -54,6 +54,38 @@ files: named
 persistentvolumeclaim/db-image.1
 persistentvolumeclaim/db-listed
 """
+#: A container replaces the source of a bind mount, and then a build context, with a link to a directory of the host.
+LINKS = r"""
+mkdir -p app/data app/source host
+echo own | tee app/data/file app/source/file app/settings > /dev/null
+echo marker > host/file
+printf 'FROM skiff.local/toolbox\nCOPY file /built\n' | tee app/source/Dockerfile > host/Dockerfile
+cd app
+cat > compose.yaml <<'END'
+name: links
+services:
+  web:
+    build: source
+    restart: always
+    stop_grace_period: 1s
+    command: [sh, -c, "cat /built /data/file /settings >> /app/seen; until rm /app/crash 2>&-; do sleep 0.2; done"]
+    volumes: [".:/app", "./data:/data", "./settings:/settings:ro"]
+    develop: {watch: [{action: rebuild, path: source}]}
+END
+$ENGINE compose up --watch >&2 3>&- &
+BACKGROUND=$!
+await 'grep -q "Watching for" "$LOG"'
+inside web "cd /app; mv data data.old; ln -s $PWD/../host data; mv source source.old; ln -s $PWD/../host source"
+await 'grep -q "the watch has paused" "$LOG"'
+touch crash
+await 'skiffctl -n links get pods -o yaml | grep "outside of its volume"'
+show "with links" cat seen
+skiff image build --no-context-symlinks -t links "$PWD/source" >&2 || echo "the build has failed"
+rm data source; mv data.old data; echo edited > source.old/file; mv source.old source
+await 'grep edited seen && inside web true'
+show "without links" sort -u seen
+"""
+LINKS_OUTPUT = "with links: own own own\nthe build has failed\nwithout links: edited own\n"
 
 
 def with_tools(user: User) -> User:
@@ -103,6 +135,9 @@ class TestAsRoot:
     def test_an_upgrade_keeps_all_volumes(self, user: User) -> None:
         check_upgrade(user)
 
+    def test_a_container_gets_no_host_files_through_links(self, user: User) -> None:
+        assert run_script(user.command, "skiff", ADDRESS, "links", LINKS) == LINKS_OUTPUT
+
 
 class TestRootless:
     @pytest.fixture(scope="class")
@@ -123,6 +158,10 @@ class TestRootless:
 
     def test_an_upgrade_keeps_all_volumes(self, user: User) -> None:
         check_upgrade(replace(user, kubeconfig=f"{user.home}/.local/state/skiff/compose/kubeconfig"))
+
+    def test_a_container_gets_no_host_files_through_links(self, user: User) -> None:
+        user = replace(user, kubeconfig=f"{user.home}/.local/state/skiff/compose/kubeconfig")
+        assert run_script(user.command, "skiff", ADDRESS, "links", LINKS) == LINKS_OUTPUT
 
     def test_other_commands_find_or_name_the_cluster(self, user: User) -> None:
         assert "skiff.local/toolbox" in user.sh("skiff image list")

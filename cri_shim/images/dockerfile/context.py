@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from component_base.safe_paths import pinned_directory
 from cri_shim.images.dockerfile.ignore_rules import IgnoreRules, compile_pattern, has_wildcards
 
 #: How many symbolic links one path may lead through, as in Linux.
@@ -20,11 +21,14 @@ MAX_LINKS = 40
 
 
 class ContextCopy:
-    """A copy of parts of `source` in the new `directory`, owned by root. It never includes the directory `cache`."""
+    """A copy of parts of `source` in the new `directory`, owned by root. It never includes the directory `cache`.
+
+    `source` is absolute. If it leads through a symbolic link, `add` fails.
+    """
 
     def __init__(self, source: Path, directory: Path, rules: IgnoreRules, cache: Path) -> None:
         self.directory = directory
-        self._source = source.resolve()
+        self._source = source
         self._rules = rules
         self._cache = cache.stat()
         #: The device and inode numbers of the copied files that have several names.
@@ -42,7 +46,7 @@ class ContextCopy:
         if links > MAX_LINKS:
             raise ValueError(f"{pattern} leads through too many symbolic links")
         names = [name for name in posixpath.normpath(f"/{pattern}").split("/") if name]
-        with _opened(str(self._source), None) as root:
+        with pinned_directory("/", self._source.parts[1:]) as source, _opened(f"{source}/.", None) as root:
             paths = self._add_children(root, "", names, links)
             _copy_times(os.stat(root), self.directory)
         return paths if names else [".", *paths]

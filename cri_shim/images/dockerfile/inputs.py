@@ -32,7 +32,7 @@ class BuildInputs:
                 self._aliases[name] = image
             else:
                 self._contexts[name] = source
-        self._copies = {name: self._new_copy(name) for name, source in self._contexts.items() if os.path.isdir(source)}
+        self._copies = {name: self._new_copy(name) for name, source in self._contexts.items() if self._is_local(source)}
         self._contexts[EMPTY_CONTEXT] = tempfile.mkdtemp(dir=images.work_dir)
 
     def arguments(self) -> list[str]:
@@ -73,15 +73,21 @@ class BuildInputs:
             return ""
         name = f"writable-copy-{len(self._copies)}"
         original = self._copies[context].directory
-        self._copies[name] = ContextCopy(original, self._new_directory(), IgnoreRules(""), self._cache)
+        self._copies[name] = ContextCopy(original.resolve(), self._new_directory(), IgnoreRules(""), self._cache)
         self._copies[name].add(path)
         return name
 
     def unique_key(self) -> str:
         return os.urandom(16).hex()
 
+    def _is_local(self, source: str) -> bool:
+        # buildah would follow a link that appears at a path which is missing now.
+        return os.path.isdir(source) or (self._options.no_context_symlinks and source.startswith("/"))
+
     def _new_copy(self, name: str) -> ContextCopy:
         source = Path(self._contexts[name])
+        if not self._options.no_context_symlinks:
+            source = source.resolve()
         if self._options.ignore_file and not name:
             rules = IgnoreRules(Path(self._options.ignore_file).read_text())
         else:

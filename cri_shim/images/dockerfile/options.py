@@ -8,8 +8,10 @@ from pathlib import Path
 
 #: Flags that `buildah pull` needs, too.
 _REGISTRY_FLAGS = ("authfile", "cert-dir", "creds", "decryption-key", "signature-policy", "tls-verify")
+#: For `skiff compose up --watch`: fails if the absolute path of a context leads through a symbolic link.
+NO_CONTEXT_SYMLINKS = "--no-context-symlinks"
 #: Flags that take a value only after "=".
-_SWITCHES = ("--no-cache", "--pull", "--pull-always", "--pull-never", "--tls-verify", "--load")
+_SWITCHES = ("--no-cache", "--pull", "--pull-always", "--pull-never", "--tls-verify", "--load", NO_CONTEXT_SYMLINKS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +27,7 @@ class BuildOptions:
     pull: str
     ignore_file: str
     id_file: str
+    no_context_symlinks: bool
     registry_flags: list[str]
     other_flags: list[str]
 
@@ -61,6 +64,7 @@ class BuildOptions:
             pull="never" if given.pull == "never" or given.pull_never else pull,
             ignore_file=given.ignorefile,
             id_file=given.iidfile,
+            no_context_symlinks=bool(given.no_context_symlinks),
             registry_flags=[f"--{name}={value}" for name, value in registry.items() if value],
             other_flags=others,
         )

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -192,3 +193,19 @@ def test_a_copy_of_the_context_keeps_the_modification_times_that_buildah_1_39_ha
     copy = ContextCopy(context, tmp_path / "copy", IgnoreRules(""), tmp_path)
     copy.add("src/link")
     assert {name: (copy.directory / name).lstat().st_mtime for name in copy.add(".")} == times
+
+
+@pytest.mark.parametrize("context", ["link", "link/app"])
+def test_a_context_behind_a_link_is_rejected_on_request(tmp_path: Path, context: str) -> None:
+    (tmp_path / "host/app").mkdir(parents=True)
+    (tmp_path / "link").symlink_to("host")
+    (cache := tmp_path / "cache").mkdir()
+
+    def inputs(*flags: str) -> BuildInputs:
+        return BuildInputs(
+            Path("Dockerfile"), str(tmp_path / context), BuildOptions.parse(flags), Mock(work_dir=cache), cache
+        )
+
+    assert inputs().files("", ".")
+    with pytest.raises(NotADirectoryError, match="symbolic link"):
+        inputs("--no-context-symlinks").files("", ".")

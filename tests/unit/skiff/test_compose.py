@@ -10,7 +10,7 @@ import yaml
 from apimachinery import Obj
 from skiff.compose import containers, develop, docker_names, images, manifests, target, watch
 from skiff.compose.documents import to_yaml
-from skiff.compose.project import Project, Selection
+from skiff.compose.project import Project
 from skiff.errors import CommandError
 from skiff.rootless import namespaces
 from skiff.rootless.directory import NodeDirectory
@@ -130,12 +130,12 @@ def test_a_directory_that_a_running_node_does_not_see_gets_no_data(
 
 def test_what_containers_write_is_not_watched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    for name in ("compose.yaml", "web/app.py", "web/uploads/file", "web/.git/index"):
+    for name in ("web/Dockerfile", "web/app.py", "web/uploads/file", "web/.git/index"):
         Path(name).parent.mkdir(exist_ok=True)
         Path(name).touch()
     mount = {"type": "bind", "source": f"{tmp_path}/web/uploads"}
     project = project_of(web={"build": {"context": f"{tmp_path}/web"}, "volumes": [mount]})
-    assert {path.name for _, path in watch.scan(project, Selection())} == {"compose.yaml", "app.py"}
+    assert {path.name for _, path in watch.scan(project)} == {"Dockerfile", "app.py"}
 
 
 def project_with_volume(definition: Obj) -> Project:
@@ -159,7 +159,7 @@ def test_watch_rules_follow_dockerignore_and_spare_bind_mounts(tmp_path: Path, m
     rules = [rule, rule | {"path": f"{tmp_path}/src/bound", "target": "/app/bound"}]
     mount = {"type": "bind", "source": f"{tmp_path}/src/bound", "target": "/app/bound"}
     project = project_of(web={"build": {"context": str(tmp_path)}, "develop": {"watch": rules}, "volumes": [mount]})
-    synced = {develop.container_path(rule, path) for rule, path in watch.scan(project, Selection()) if rule.target}
+    synced = {develop.container_path(rule, path) for rule, path in watch.scan(project) if rule.target}
     assert synced == {"/app/a.py", "/app/deep/b.py"}
 
 

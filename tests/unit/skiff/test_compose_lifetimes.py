@@ -119,7 +119,7 @@ def test_later_differences_are_named_for_the_new_services_that_have_them(capsys:
         workloads = [{"metadata": {"name": existing}}]
         lifecycle._report_differences(Store().view(project), manifests.convert(project), workloads)
         output = capsys.readouterr().out
-        for text in ("always build web,", "reach web only", "bind port 8000,"):
+        for text in ("always builds web,", "reach web only", "bind port 8000,"):
             assert (text in output) == (existing == "db")
 
 

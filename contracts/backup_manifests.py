@@ -7,7 +7,7 @@ the datastore takes those back in time. See docs/decisions/0061-backup-manifests
 from typing import ClassVar
 
 from contracts.storage_operations import GROUP, VERSION, HostPath
-from contracts.volume_records import JsonStruct
+from contracts.volume_records import TRUNK, Branch, JsonStruct
 from kubeclient.views import Meta
 
 MANIFESTS = f"/apis/{GROUP}/{VERSION}/backupmanifests"
@@ -71,6 +71,8 @@ class ManifestVolume(JsonStruct, frozen=True, kw_only=True):
     generation: int = 0
     #: Whether its owner had chosen its data by a restore, and so over those of the PVC's earlier volumes.
     chosen: bool = False
+    #: The part of its history that it was on. It is absent if its data have never been replaced by a restore.
+    branch: Branch = TRUNK
     #: The full ID of the snapshot that was read while its pods ran.
     snapshot: str = ""
     #: The full ID of the snapshot with what changed meanwhile, if anything. A restore needs both.

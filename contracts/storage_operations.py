@@ -14,7 +14,7 @@ import msgspec
 
 from apimachinery import Obj, timestamps
 from contracts.local_path_volumes import VOLUME_NAME
-from contracts.volume_records import JsonStruct
+from contracts.volume_records import Branch, JsonStruct
 from kinds.batch import cron
 from kubeclient.views import Meta
 
@@ -89,6 +89,8 @@ class VolumeStatus(JsonStruct, frozen=True):
     problem: str = ""
     #: If set, the volume is held until `skiff volumes release`, since its backup was not marked consistent.
     repairId: str = ""
+    #: For a transfer, the part of the volume's history that the new copy is on.
+    branch: Branch | None = None
 
 
 class NodeStatus(JsonStruct, frozen=True):

@@ -22,7 +22,7 @@ RECORD_ANNOTATION = "skiff.dev/volume-record"
 #: On a Node: a `DiskReport` by volume name, as JSON. Kubelets of earlier versions write none.
 REPORTS_ANNOTATION = "skiff.dev/volume-copies"
 #: These fit into half of the space for a Node's annotations.
-MAX_REPORTS = 700
+MAX_REPORTS, MAX_REPORTS_BYTES = 700, 128 << 10
 REPORT_DELAY_SECONDS = 90.0
 #: Parameters of a StorageClass, and annotations of a PVC, which take precedence.
 REPLICATE = "storage.skiff.dev/replicate"
@@ -131,6 +131,30 @@ class Repair(JsonStruct, frozen=True):
     podUID: str = ""
 
 
+class Branch(JsonStruct, frozen=True):
+    """The part of a volume's history since its data were last replaced by those of an earlier or unrelated copy.
+
+    The default is the trunk, on which all backups are.
+    """
+
+    #: The volume's generation when it began.
+    generation: Generation = 0
+    #: The sequence of the cluster's last backup when it began. It is absent if that is unknown, as after a restore by
+    #: an earlier version; the branch then has the backups from its generation on.
+    afterBackup: Annotated[int, msgspec.Meta(ge=0, lt=1 << 53)] | None = None
+    #: The ID of the backup whose data it began with. It is absent if it began with a copy on a node.
+    backup: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    #: The name of the volume in that backup, if that differs.
+    volume: Annotated[str, msgspec.Meta(max_length=253)] = ""
+
+    @property
+    def is_inferred(self) -> bool:
+        return self.afterBackup is None
+
+
+TRUNK = Branch()
+
+
 class VolumeRecord(JsonStruct, frozen=True):
     #: Increases whenever another copy becomes the current one.
     generation: Generation = 0
@@ -157,6 +181,8 @@ class VolumeRecord(JsonStruct, frozen=True):
     releasedId: RepairId = ""
     #: Whether its owner has ever chosen its data, by a restore or from its copies.
     chosen: bool = False
+    #: Earlier versions write none, and drop it; see `current_branch`.
+    branch: Branch | None = None
 
     @classmethod
     def parse(cls, annotations: Mapping[str, str] | None) -> "VolumeRecord":
@@ -165,6 +191,15 @@ class VolumeRecord(JsonStruct, frozen=True):
             return msgspec.json.decode((annotations or {}).get(RECORD_ANNOTATION, "{}"), type=cls)
         except (msgspec.MsgspecError, RecursionError):
             return cls(hold=Hold.UNREADABLE, message=f"its annotation {RECORD_ANNOTATION} is damaged")
+
+    @property
+    def current_branch(self) -> Branch:
+        """If an earlier version has restored the volume, only the backups of this generation are known to be on it."""
+        if self.branch is not None:
+            return self.branch
+        if self.chosen or self.origin.startswith(RESTORED):
+            return Branch(generation=self.generation)
+        return TRUNK
 
     @property
     def replicated_with(self) -> tuple[str, ...]:
@@ -214,6 +249,8 @@ class DiskState(JsonStruct, frozen=True):
     lostPeriod: tuple[float, float] | None = None
     #: The ID of a `Repair` that has not been released.
     repairId: RepairId = ""
+    #: That of the live copy. A restore on the node itself can record it only here.
+    branch: Branch | None = None
 
     def is_behind(self, time: float) -> bool:
         """Returns whether a replica of this time may have writes that the live copy has lost."""

@@ -28,6 +28,7 @@ from contracts.local_path_volumes import ALL_COPIES, VOLUME_NAME
 from contracts.volume_records import (
     LIVE,
     MAX_REPORTS,
+    MAX_REPORTS_BYTES,
     REPAIR_MESSAGE,
     REPLICA,
     RESTORED,
@@ -160,7 +161,8 @@ class VolumeCopies:
                 if record.origin.startswith(REPLICA) and self.path(replica) != source:
                     self.remove(replica)  # it shares files with the one that pods will write to
             repair_id = record.repair_id or (self.state().repairId if source == self.live else "")
-            self._write(DiskState(generation=record.generation, origin=record.origin, proof=proof, repairId=repair_id))
+            state = DiskState(generation=record.generation, origin=record.origin, proof=proof, repairId=repair_id)
+            self._write(replace(state, branch=record.branch))
             if source != self.live:
                 rename(source, self.live)
 
@@ -269,7 +271,10 @@ def encode_reports(store: LocalPathVolumeStore) -> str:
             if (report := copies.report()) != DiskReport():
                 reports.append((copies.volume, report))
     reports.sort(key=lambda item: (not (item[1].isLive and item[1].generation), not item[1].copies))
-    return msgspec.json.encode(dict(reports[:MAX_REPORTS])).decode()
+    encoded = msgspec.json.encode(dict(reports[:MAX_REPORTS]))
+    if len(encoded) > MAX_REPORTS_BYTES:
+        encoded = msgspec.json.encode({name: replace(report, branch=None) for name, report in reports[:MAX_REPORTS]})
+    return encoded.decode()
 
 
 def remove_abandoned_work(store: LocalPathVolumeStore) -> None:

@@ -1,15 +1,18 @@
 """Chooses among the live data, replicas, trash entries and backups of a PVC, for every command. Pure.
 
 Copies are ordered by what each has recorded about the others. The clock decides only where neither knows the other.
+A backup that is not on the volume's current branch is never the default, however new it is.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, StrEnum, auto
+from itertools import starmap
 
 from apimachinery import timestamps
 from contracts.backup_manifests import ID_LENGTH, UNCHECKED, Manifest, ManifestVolume
-from skiff.backup import exclusions, manifests
+from contracts.volume_records import TRUNK, Branch
+from skiff.backup import branches, exclusions, manifests
 from skiff.backup.catalog import Consistency
 from skiff.errors import CommandError
 
@@ -62,8 +65,10 @@ class Candidate:
     is_unrecorded: bool = False
     #: A backup's entry for each PVC.
     entries: tuple[ManifestVolume, ...] = ()
-    #: Whether it is taken only if the owner names it; see `Manifest.namespace`.
+    #: Whether it is taken only if the owner names it, or has restored it; see `Manifest.namespace`.
     needs_request: bool = False
+    #: Whether it is a backup from which the current data are not known to descend. `choose` sets this.
+    is_off_branch: bool = False
 
     @property
     def excluded(self) -> tuple[str, ...]:
@@ -87,6 +92,7 @@ class Candidate:
     def __str__(self) -> str:
         title = f"backup {self.short_name}" if self.kind == Kind.BACKUP else f"the {self.kind} on node {self.node}"
         notes = [f"by node {self.node}" if self.is_legacy else "", self.flaw, self.unavailable]
+        notes += ["from before its data were last replaced"] if self.is_off_branch else []
         notes += [f"without {exclusions.describe(e.excluded)} of {e.label}" for e in self.entries if e.excluded]
         time = f" of {timestamps.format(self.time)}" if self.time else ""
         return title + time + (f" ({', '.join(filter(None, notes))})" if any(notes) else "")
@@ -158,14 +164,23 @@ def in_backups(backups: Iterable[Manifest], claims: Mapping[str, str], unavailab
     return candidates
 
 
-def choose(candidates: Sequence[Candidate], volumes: tuple[str, ...], goal: Goal, requested: str = "") -> Choice:
+def choose(
+    candidates: Sequence[Candidate],
+    volumes: tuple[str, ...],
+    goal: Goal,
+    requested: str = "",
+    current: Mapping[str, Branch] | None = None,
+) -> Choice:
     """Returns the copy for the PVCs that now have `volumes`. `requested` is the owner's choice, if any.
 
+    `current` has the branch of each of these volumes; without one, all its backups count.
     Raises NoCopyError, or DoubtfulChoiceError if the owner may well want another copy than the newest.
     """
-    candidates = [c for c in candidates if not c.needs_request or _has_name(c, requested)]
+    known = _Branches(volumes, tuple((current or {}).get(name, TRUNK) for name in volumes))
+    candidates = [c for c in candidates if not c.needs_request or _has_name(c, requested) or known.began_with(c)]
+    candidates = [replace(c, is_off_branch=True) if known.excludes(c) else c for c in candidates]
     histories = {key: _newest_first([c for c in candidates if c.volumes == key]) for key in _keys(candidates)}
-    chosen = _find(histories, requested) if requested else _default(histories, volumes, goal)
+    chosen = _find(histories, requested) if requested else _default_on_branch(histories, known, goal)
     if chosen.excluded and not requested:
         chosen = _prefer_whole(chosen, histories[chosen.volumes], goal)
     own = histories.pop(chosen.volumes)
@@ -174,6 +189,29 @@ def choose(candidates: Sequence[Candidate], volumes: tuple[str, ...], goal: Goal
 
 
 _Histories = Mapping[tuple[str, ...], Sequence[Candidate]]
+
+
+@dataclass(frozen=True)
+class _Branches:
+    """The current branch of each volume of a group."""
+
+    volumes: tuple[str, ...]
+    current: tuple[Branch, ...]
+
+    def _with_entries(self, backup: Candidate) -> list[tuple[Branch, str, str, ManifestVolume]]:
+        members = zip(self.current, self.volumes, backup.entries, strict=False)  # copies on nodes have no entries
+        return [(branch, name, backup.name, entry) for branch, name, entry in members]
+
+    def began_with(self, copy: Candidate) -> bool:
+        """Returns whether all volumes were last restored from this backup."""
+        return bool(copy.entries) and all(starmap(branches.is_origin, self._with_entries(copy)))
+
+    def excludes(self, copy: Candidate) -> bool:
+        return copy.volumes == self.volumes and not all(starmap(branches.contains, self._with_entries(copy)))
+
+    def has_left(self, backup: Candidate) -> bool:
+        """Returns whether a backup was complete before each of the branches began."""
+        return all(backup.sequence <= (branch.afterBackup or 0) for branch in self.current)
 
 
 def _keys(candidates: Sequence[Candidate]) -> list[tuple[str, ...]]:
@@ -234,6 +272,24 @@ def _has_name(candidate: Candidate, name: str) -> bool:
     return is_prefix or candidate.name == name
 
 
+def _default_on_branch(histories: _Histories, known: _Branches, goal: Goal) -> Candidate:
+    """Like `_default`, among the copies on the current branch. The owner has to choose if it has none."""
+    own = histories.get(known.volumes, ())
+    on_branch = _newest_first([copy for copy in own if not copy.is_off_branch])
+    origins = [copy for history in histories.values() for copy in history if known.began_with(copy)]
+    if goal == Goal.CONTINUE and not on_branch and origins:  # it was restored from an earlier volume of the PVC
+        chosen = _best(origins)
+    elif any(copy.is_off_branch for copy in own) and not any(goal != Goal.OVERWRITE or c.entries for c in on_branch):
+        raise DoubtfulChoiceError("none of its backups is known to be of its present data", _options(histories))
+    else:
+        chosen = _default({**histories, known.volumes: on_branch} if own else histories, known.volumes, goal)
+    for copy in own if chosen.kind == Kind.BACKUP else ():
+        # Such as one of a branch that a restored datastore does not know, or of a group that was restored in part.
+        if copy.is_off_branch and copy.sequence > chosen.sequence and not known.has_left(copy):
+            raise DoubtfulChoiceError("it is unknown which backup is of its present data", [copy, chosen])
+    return chosen
+
+
 def _default(histories: _Histories, volumes: tuple[str, ...], goal: Goal) -> Candidate:
     own = histories.get(volumes, ())
     if goal == Goal.OVERWRITE:
@@ -287,12 +343,14 @@ def _best(history: Sequence[Candidate]) -> Candidate:
 
 
 def _options(histories: _Histories) -> list[Candidate]:
-    """Returns each volume's copies on nodes, its newest backup, its newest available one, and its best one."""
+    """Returns each volume's copies on nodes, and its newest, newest available and best backup on and off the branch."""
     options = []
     for history in histories.values():
-        backups = [candidate for candidate in history if candidate.kind == Kind.BACKUP]
-        available = [backup for backup in backups if not backup.unavailable]
-        named = [*backups[:1], *available[:1], *sorted(available, key=lambda backup: -backup.quality)[:1]]
+        named = []
+        for is_off_branch in (False, True):
+            backups = [c for c in history if c.kind == Kind.BACKUP and c.is_off_branch == is_off_branch]
+            available = [backup for backup in backups if not backup.unavailable]
+            named += [*backups[:1], *available[:1], *sorted(available, key=lambda backup: -backup.quality)[:1]]
         options += [candidate for candidate in history if candidate.kind != Kind.BACKUP or candidate in named]
     return options
 
@@ -317,6 +375,12 @@ def since_downgrade(backups: Sequence[Manifest]) -> Manifest | None:
     covered = max(max(backup.time, backup.legacyTime) for backup in last.values())
     later = [backup for backup in backups if backup.is_legacy and backup.datastore_nodes and backup.time > covered]
     return max(later, key=lambda backup: backup.time, default=None)
+
+
+def rollbacks_since(backups: Sequence[Manifest], backup: Manifest) -> list[str]:
+    """Returns the namespaces whose rollback has begun after a backup, as the states that those have saved show."""
+    later = [other for other in backups if other.clusterId == backup.clusterId and other.sequence > backup.sequence]
+    return sorted({saved.namespace for saved in later if saved.namespace})
 
 
 def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --snapshot") -> Manifest:

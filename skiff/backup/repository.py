@@ -190,6 +190,10 @@ class Backups:
         self.problems += repository.describe_unreadable()
         return found
 
+    def seen(self, cluster_id: str) -> Sequence[Manifest]:
+        """Returns a cluster's backups that the API has or that `list` has found. It reads nothing, and never blocks."""
+        return [manifest for manifest in (*self.known, *(self._manifests or ())) if manifest.clusterId == cluster_id]
+
     @property
     def unreadable(self) -> Sequence[str]:
         """The locations that `list` could not read."""

@@ -12,6 +12,7 @@ from component_base.clock import Clock
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import UNCHECKED, Manifest
 from contracts.storage_operations import ScheduleSpec
+from contracts.volume_records import Branch
 from kinds.parts import ages
 from skiff.backup import catalog, readers, records, repository_check, retention
 from skiff.backup.catalog import NodeBackup
@@ -46,6 +47,8 @@ class Circumstances:
     expiry_obstacle: str = ""
     #: See `ClockHistory.skipped_seconds`.
     skipped_seconds: float = 0.0
+    #: The current branch of each volume, by its name.
+    branches: Mapping[str, Branch] | None = None
 
 
 class RepositoryWriter:
@@ -153,7 +156,7 @@ class RepositoryWriter:
             record = replace(record, state=replace(state, retention={**state.retention, manifest.schedule: applied}))
             if may_remove := schedule.expire and self._may_expire(own, circumstances):
                 now, skipped = self._clock.now(), circumstances.skipped_seconds
-                expired = retention.expired_manifests(own, applied.policy, now, skipped)
+                expired = retention.expired_manifests(own, applied.policy, now, skipped, circumstances.branches)
                 expired = self._without_needed(expired, circumstances.readers)
         self._write(record, {other.id for other in expired})
         if may_remove:

@@ -13,10 +13,9 @@ from diagnostics.why.collector import diagnose
 from diagnostics.why.objects import field
 from diagnostics.why.text import join
 from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff import readiness
 from skiff.backup.namespace_restore_plan import CLAIMS, SCALED, SavedObject
 
-#: A container without a readiness probe is ready until it crashes.
-STABLE_SECONDS = 5.0
 POLL_SECONDS, PROGRESS_SECONDS = 0.5, 15.0
 MAX_DIAGNOSED = 10
 
@@ -76,16 +75,16 @@ async def wait(
     if not seconds:
         report("warning: it was not checked whether the applications run")
         return []
-    stable_seconds = STABLE_SECONDS if any(saved.pod_spec for saved in objects) else 0.0
-    stable_since = next_report = clock.monotonic()
-    deadline, restarts = stable_since + max(seconds, 2 * stable_seconds), dict[str, int]()
+    has_pods, next_report = any(saved.pod_spec for saved in objects), clock.monotonic()
+    watch = readiness.LastingReadiness(
+        next_report + (max(seconds, readiness.MIN_READY_SECONDS) if has_pods else seconds)
+    )
     while True:
         live = {str(saved): await client.find(saved.path) for saved in objects}
         failing = {str(s): text for s in objects if (text := shortfall(s, expected[str(s)], live[str(s)]))}
-        previous, restarts, now = restarts, await _restarts(objects[0].namespace, client), clock.monotonic()
-        if failing or any(restarts.get(uid, count) > count for uid, count in previous.items()):
-            stable_since = now
-        if now >= deadline or (not failing and now - stable_since >= stable_seconds):
+        pods = (await client.get(f"/api/v1/namespaces/{objects[0].namespace}/pods"))["items"]
+        watch.observe(now := clock.monotonic(), not failing, pods)
+        if watch.is_over or not (failing or has_pods):
             break
         if failing and now >= next_report:
             report(f"waiting for {join(failing)}")
@@ -101,18 +100,9 @@ async def wait(
             diagnosis = await diagnose(Reader(client), body, clock.now(), probe=False)
             cause = f"{escape_control_chars(diagnosis.summary)}; {cause}" if diagnosis.findings else cause
         problems.append(f"{name} worked at the time of the backup, but {text}: {cause}")
-    if not failing and now - stable_since < stable_seconds:
-        problems.append(f"the pods have not stayed ready for {stable_seconds:g}s; see `{hint}`")
+    if has_pods and not (failing or watch.has_lasted):
+        problems.append(f"the pods {readiness.describe_instability()}; see `{hint}`")
     return problems
-
-
-async def _restarts(namespace: str, client: RestClient) -> dict[str, int]:
-    """Returns the restarts of each pod. Its workload's status may never show a quick one."""
-    pods = (await client.get(f"/api/v1/namespaces/{namespace}/pods"))["items"]
-    return {
-        pod["metadata"]["uid"]: sum(status["restartCount"] for status in field(pod, "status.containerStatuses", ()))
-        for pod in pods
-    }
 
 
 async def _report_changes(saved: SavedObject, live: Obj, report: Callable[[str], None], client: RestClient) -> None:

@@ -358,7 +358,8 @@ def _download_volume(context: RestoreContext, name: str, staging: Path) -> list[
         store = LocalPathVolumeStore(context.volumes_directory)
         if store.image_of(link := store.directory / name) and not _is_present(context, link):
             store.delete(name, SystemClock().now(), REPLACED)
-        moves, lacking = volume_data.download(restic, source, name, staging, keeps_record=context.options.volumes_only)
+        branch = restore_source.local_branch(context, name)
+        moves, lacking = volume_data.download(restic, source, name, staging, context.options.volumes_only, branch)
     except (CommandError, OSError) as error:
         restic.snapshots()  # ends the restore, before any change, if the whole repository is unavailable
         context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")

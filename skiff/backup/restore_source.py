@@ -5,12 +5,14 @@ Functions raise CommandError.
 
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
-from kubelet.volumes.local_path_store import DELETED, TrashedVolume
-from skiff.backup import copy_choice, credentials, file_move_journal, repository_check, restore
+from contracts.volume_records import Branch
+from kubelet.volumes.local_path_store import DELETED, LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.backup import branches, copy_choice, credentials, file_move_journal, repository_check, restore
 from skiff.backup.catalog import CLUSTER_FILE
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind
 from skiff.backup.repository import Backups, prune_lock
@@ -67,7 +69,22 @@ def _default(context: RestoreContext, node: str) -> Manifest:
         found = [b for b in found if any(v.claim == claim and v.claimUid for v in b.volumes)] or found
     manifest = copy_choice.choose_backup(found)
     _check_nothing_is_newer(context, manifest)
+    _check_not_rolled_back(context, manifest)
     return manifest
+
+
+def _check_not_rolled_back(context: RestoreContext, manifest: Manifest) -> None:
+    """The newest backup has the objects and data that a later rollback has replaced."""
+    options = context.options
+    for namespace in copy_choice.rollbacks_since(context.backups.list(), manifest):
+        reason = f"a rollback of namespace {namespace} began after the newest backup, which may have what it replaced"
+        if not options.namespace:
+            context.report(f"warning: {reason}; repeat that rollback after this restore")
+        elif options.namespace == namespace and not options.claim:  # one PVC goes by its branch
+            raise CommandError(
+                f"{reason}. Pass --snapshot with the backup that it went to, from `skiff backup list`, "
+                f"or `--snapshot {manifest.short_id}` for the newest one"
+            )
 
 
 def _check_nothing_is_newer(context: RestoreContext, manifest: Manifest) -> None:
@@ -181,8 +198,14 @@ def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolu
     # Only the last entry can return, and a manifest names no other as older than itself.
     candidates += [trash_candidate(entry.path.name, context.source.node) for entry in deleted[-1:]]
     goal = Goal.OVERWRITE if context.options.overwrite else Goal.RECOVER
+    current = branches.last_recorded(backups)
+    # The data of a cluster restore must match its datastore instead.
+    if context.is_same_cluster and (context.options.volumes_only or context.options.namespace):
+        with suppress(OSError):
+            state = VolumeCopies(LocalPathVolumeStore(context.volumes_directory), name).state()
+            current |= {name: state.branch} if state.branch else {}
     try:
-        choice = copy_choice.choose(candidates, (name,), goal, context.options.requested_copy(claim))
+        choice = copy_choice.choose(candidates, (name,), goal, context.options.requested_copy(claim), current)
     except DoubtfulChoiceError as error:
         if context.options.snapshot and not (saved.snapshot or claim in context.options.copies):
             raise copy_choice.NoCopyError("this backup lacks its data") from error
@@ -190,6 +213,14 @@ def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolu
             f"nothing was restored. PVC {claim}: {error.explain(lambda c: use_flag(claim, c))}"
         ) from error
     return choice
+
+
+def local_branch(context: RestoreContext, name: str) -> Branch:
+    """Returns the branch that a volume of `context.chosen` begins with its restore."""
+    manifest = context.chosen[name]
+    last = max((backup.sequence for backup in context.backups.seen(manifest.clusterId)), default=0)
+    last = max(last, repository_check.last_sequence(context.layout))
+    return branches.from_backup(manifest, name, name, context.source.volume(name).generation, last)
 
 
 def trash_candidate(entry: str, node: str, unavailable: str = "") -> Candidate:

@@ -13,7 +13,8 @@ from msgspec.structs import asdict, replace
 from component_base import clock_steps
 from contracts.backup_manifests import UNCHECKED, Manifest, ManifestVolume
 from contracts.storage_operations import ScheduleSpec
-from skiff.backup import archive, manifests
+from contracts.volume_records import TRUNK, Branch
+from skiff.backup import archive, branches, manifests
 from skiff.node.config import backup_schedule
 
 #: How long a lower retention waits if nobody has confirmed it.
@@ -128,12 +129,17 @@ def _expired_only_by(
 
 
 def expired_manifests(
-    backups: Sequence[Manifest], policy: RetentionPolicy, now: float, skipped_seconds: float = 0.0
+    backups: Sequence[Manifest],
+    policy: RetentionPolicy,
+    now: float,
+    skipped_seconds: float = 0.0,
+    current: Mapping[str, Branch] | None = None,
 ) -> list[Manifest]:
     """Returns those of one schedule's backups, ordered oldest first, that the policy does not keep.
 
     While a kept backup has a worse copy of a volume, or none, the last `keep` better copies stay too.
     `skipped_seconds`, by which the clock has recently stepped forward, are no part of PREDECESSOR_SECONDS.
+    `current` has the branches in the volumes' records. A backup that ran during a restore has earlier ones.
     """
     if len(backups) <= policy.keep:
         return []
@@ -154,7 +160,14 @@ def expired_manifests(
         is_displaced = len(displacing - {backup.cycle}) >= policy.keep
         if backup.id in required or not is_displaced or any(starmap(is_needed_for, qualities[backup.id].items())):
             kept[backup.id] = backup.cycle
-    return [backup for backup in backups if backup.id not in kept]
+    volumes = {name for identifier in kept for name in qualities[identifier]}
+    restored = {**branches.last_recorded(backups), **(current or {})}
+    needed = {
+        _best_on_branch(backups, qualities, name, branch)
+        for name, branch in restored.items()
+        if name in volumes and branch != TRUNK
+    }
+    return [backup for backup in backups if backup.id not in kept and backup.id not in needed]
 
 
 _Quality = tuple[int, ...]
@@ -170,6 +183,22 @@ def _qualities(backup: Manifest) -> dict[str, _Quality]:
         for volume in backup.volumes
         if volume.is_expected or not backup.node(volume.node).worker
     }
+
+
+def _best_on_branch(
+    backups: Sequence[Manifest], qualities: Mapping[str, Mapping[str, _Quality]], name: str, branch: Branch
+) -> str:
+    """Returns the ID of a volume's newest best backup on a branch, or "". Those of other branches cannot replace it."""
+    found = []
+    for backup in backups:
+        for entry in filter(None, map(backup.volume, {name, branch.volume})):
+            if (
+                entry.snapshot
+                and entry.name in qualities[backup.id]
+                and branches.contains(branch, name, backup.id, entry)
+            ):
+                found.append((qualities[backup.id][entry.name], backup.sequence, backup.id))
+    return max(found)[-1] if found else ""
 
 
 def _last_of_periods(backups: Sequence[Manifest], policy: RetentionPolicy, now: float) -> set[str]:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest, ManifestVolume
 from diagnostics.why.text import join
-from skiff.backup import copy_choice, manifests
+from skiff.backup import branches, copy_choice, manifests
 from skiff.backup.copy_choice import DoubtfulChoiceError, Goal
 from skiff.backup.repository import Backups
 from skiff.errors import CommandError
@@ -31,7 +31,7 @@ def find(
     claims = {entry.name: entry.claim if entry.claim in names else "" for entry in entries}
     candidates = backups.candidates(found[-1].clusterId, claims)
     try:
-        choice = copy_choice.choose(candidates, tuple(claims), Goal.OVERWRITE)
+        choice = copy_choice.choose(candidates, tuple(claims), Goal.OVERWRITE, current=branches.last_recorded(found))
         _check_not_shrunk(choice.chosen, candidates)
     except DoubtfulChoiceError as error:
         raise CommandError(f"{join(names)}: {error.explain(lambda name: shell_command('--snapshot', name))}") from error

@@ -16,6 +16,7 @@ from component_base.clock import SystemClock
 from component_base.durability import make_directories, rename, write_private
 from component_base.logs import escape_control_chars
 from contracts.backup_manifests import is_held_after_restore
+from contracts.volume_records import Branch
 from kubelet.volumes.local_path_store import (
     COPIES,
     DELETED,
@@ -85,13 +86,19 @@ def new_repair_id(consistency: Consistency) -> str:
 
 
 def download(
-    restic: Restic, backup: NodeBackup, name: str, staging: Path, keeps_record: bool = False
+    restic: Restic,
+    backup: NodeBackup,
+    name: str,
+    staging: Path,
+    keeps_record: bool = False,
+    branch: Branch | None = None,
 ) -> tuple[list[Move], str]:
     """Downloads a volume into `staging`. Raises CommandError or OSError, and then leaves nothing there.
 
     Returns the moves that put its current data in the trash and the download in their place, and what the download
     lacks. An incomplete one never replaces existing data.
     `keeps_record` says that its PersistentVolume is not restored, so its generation must not go back.
+    `branch` is the one that the volume begins with these data.
     """
     volumes = LocalPathVolumeStore(staging.parent)
     target = volumes.directory / name
@@ -111,7 +118,7 @@ def download(
         namespace, _, claim = backup.volumes[name].partition("/")
         volumes.record_claim(name, ClaimRecord(namespace, claim))
     # The state changes while there are no data, so that a running kubelet never finds held data without their mark.
-    moves[-1:-1] = _stage_generation(VolumeCopies(volumes, name), backup, staging, repair_id, keeps_record)
+    moves[-1:-1] = _stage_generation(VolumeCopies(volumes, name), backup, staging, repair_id, keeps_record, branch)
     return moves, describe_unreadable(unreadable) if unreadable else ""
 
 
@@ -131,10 +138,13 @@ def keep_excluded(store: LocalPathVolumeStore, name: str, restored: Path, exclud
 
 
 def _stage_generation(
-    copies: VolumeCopies, backup: NodeBackup, staging: Path, repair_id: str, keeps_record: bool
+    copies: VolumeCopies, backup: NodeBackup, staging: Path, repair_id: str, keeps_record: bool, branch: Branch | None
 ) -> list[Move]:
     """Returns the moves that give a restored volume its generation. It stays known if another node has a later one."""
-    state, generation = replace(copies.state(), repairId=repair_id), backup.volume(copies.volume).generation
+    state, generation = (
+        replace(copies.state(), repairId=repair_id, branch=branch),
+        backup.volume(copies.volume).generation,
+    )
     if keeps_record:
         generation = max(generation, state.generation)
     if state.generation != generation:

@@ -1,5 +1,6 @@
 """The subcommands of `skiff volumes` that concern all nodes, such as status, migrate, failover and release."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -187,14 +188,17 @@ async def _transfer_all(
             problems.append(str(error))
     if specs and not done:
         raise CommandError("\n  ".join(problems))
-    deadline = cluster.clock.monotonic() + wait
-    for group in done if wait else ():
-        if group[0].name in with_pods and not any(volume.record.repair for volume in group):
-            cluster.report(f"waiting for the pods of {describe_claims(group)}")
-            if problem := await volume_pods.wait_until_ready(cluster, group, deadline - cluster.clock.monotonic()):
-                problems.append(problem)
-            else:
-                cluster.report(f"they are Ready on node {group[0].node}")
+
+    async def wait_for_pods(group: Sequence[Volume]) -> None:
+        cluster.report(f"waiting for the pods of {describe_claims(group)}")
+        if problem := await volume_pods.wait_until_ready(cluster, group, wait):
+            problems.append(problem)
+        else:
+            cluster.report(f"the pods of {describe_claims(group)} are Ready on node {group[0].node}")
+
+    awaited = [group for group in done if group[0].name in with_pods and not any(v.record.repair for v in group)]
+    if wait:  # all at once, since each has to stay Ready for a while
+        await asyncio.gather(*map(wait_for_pods, awaited))
     return problems
 
 
@@ -286,6 +290,7 @@ def failover(
 ) -> None:
     """Restart the applications of a lost NODE from the newest consistent replicas or backups.
 
+    After a rollback or restore, the backups of the data that it replaced are passed over.
     What they wrote since then stays on NODE. If that returns, it keeps those data in its trash until you purge them.
     The repositories default to those of the schedules.
     Where the choice is doubtful, a volume stays until you pass --use.

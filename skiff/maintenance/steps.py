@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.suggested_commands import shell_command
 from contracts.maintenance import MaintenanceSpec, cordoned_by
+from skiff import readiness
 from skiff.maintenance.plan import OVERRIDE
 from skiff.maintenance.snapshot import Snapshot, container_ids, is_lost, is_serving, is_terminating, key_of, uid_of
 from skiff.storage.agent.connection import printable
@@ -21,8 +22,6 @@ from skiff.storage.agent.maintenance import JobReport
 from skiff.storage.agent.maintenance_job import JobState
 from skiff.storage.cluster import is_ready
 
-#: How long everything must stay healthy before the next node. A pod without a probe is Ready until it crashes.
-MIN_HEALTHY_SECONDS = 10.0
 MAX_NAMED_PODS = 5
 
 
@@ -121,7 +120,7 @@ def decide(checkpoint: MaintenanceCheckpoint, snapshot: Snapshot, report: JobRep
     }[checkpoint.step]()
     # Even if all is well: nobody expects an operation to continue days later, or from an old checkpoint.
     timeout = checkpoint.spec.timeoutSeconds
-    if abs(now - checkpoint.since) > timeout + MIN_HEALTHY_SECONDS:
+    if abs(now - checkpoint.since) > timeout + readiness.MIN_READY_SECONDS:
         subject = decision.subject if isinstance(decision, Wait) else f"the step {checkpoint.step}"
         return replace(checkpoint, failure=f"timed out after {timeout} s waiting for {subject}")
     return decision
@@ -214,7 +213,7 @@ class _NodeTurn:
             return wait if checkpoint.healthy_since is None else replace(checkpoint, healthy_since=None)
         if checkpoint.healthy_since is None:
             return replace(checkpoint, healthy_since=self.now)
-        if self.now - checkpoint.healthy_since < MIN_HEALTHY_SECONDS:
+        if not readiness.has_lasted(checkpoint.healthy_since, self.now):
             return Wait("it and the workloads to stay healthy")
         finished = checkpoint.finished_nodes + 1
         return MaintenanceCheckpoint(uid=checkpoint.uid, spec=checkpoint.spec, finished_nodes=finished, since=self.now)

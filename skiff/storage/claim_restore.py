@@ -14,10 +14,10 @@ from contracts import stored_volumes, volume_records
 from contracts.backup_manifests import WHOLE_VOLUME
 from contracts.local_path_volumes import node_affinity_for
 from contracts.storage_operations import TransferSpec
-from contracts.volume_records import LIVE, Hold, Repair
+from contracts.volume_records import LIVE, Branch, Hold, Repair
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import DELETED
-from skiff.backup import copy_choice, exclusions, inventory, namespace_restore_plan
+from skiff.backup import branches, copy_choice, exclusions, inventory, namespace_restore_plan
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.backup.repository import Backups, prune_lock
@@ -49,6 +49,8 @@ class _Target:
     #: The last volume of the saved PVC, and that PVC's other copies.
     last_volume: str = ""
     copies: list[Candidate] = field(default_factory=list)
+    #: That volume's branch, if its record or its node still knows it.
+    branch: Branch | None = None
     #: The copy that it is to get instead of `present`, or why it has none.
     chosen: Candidate | None = None
     error: str = ""
@@ -139,7 +141,22 @@ def _choose(context: RestoreContext, target: _Target) -> Choice | None:
     backup_id = "" if "." in requested or requested == LIVE else requested
     candidates = [*target.copies, *context.backups.candidates(context.manifest.clusterId, claims, backup_id)]
     candidates += [present] if present and not target.is_renamed else []
-    return copy_choice.choose(candidates, tuple(claims), Goal.OVERWRITE if replaces else Goal.RECOVER, requested)
+    current = branches.last_recorded(context.backups.seen(context.manifest.clusterId))
+    if target.branch is not None and context.is_same_cluster:
+        current[target.last_volume] = target.branch
+    goal = Goal.OVERWRITE if replaces else Goal.RECOVER
+    choice = copy_choice.choose(candidates, tuple(claims), goal, requested, current)
+    if target.branch is None and choice.chosen.entries and not requested:
+        _check_not_rolled_back(choice.chosen, candidates)
+    return choice
+
+
+def _check_not_rolled_back(chosen: Candidate, candidates: Sequence[Candidate]) -> None:
+    """A deleted volume has no record of its last restore, but a rollback has saved its state before."""
+    if any(copy.needs_request and copy.sequence > chosen.sequence for copy in candidates):
+        backups = [copy for copy in candidates if copy.entries and not copy.needs_request]
+        newest = sorted(backups, key=lambda copy: -copy.sequence)[: copy_choice.MAX_NAMED]
+        raise DoubtfulChoiceError("it was rolled back after its last backup", newest)
 
 
 def _check_groups(context: RestoreContext, targets: Sequence[_Target]) -> list[str]:
@@ -223,7 +240,7 @@ class _ClaimRestore:
         present = _present_data(volume.name, node, found)
         if found and present and found.report.generation >= record.generation:
             history = {**record.history, record.generation: node}
-            record = replace(record, generation=found.report.generation, history=history)
+            record = replace(record, generation=found.report.generation, history=history, branch=found.report.branch)
             record = record.held_for(Repair(found.report.repairId) if found.report.repairId else None)
         else:
             record, present = replace(record, hold=Hold.EMPTY), None
@@ -384,6 +401,9 @@ def _add_other_copies(target: _Target, volumes: Sequence[Volume], deleted: Seque
     claimed = [volume for volume in volumes if str(volume.claim) == target.claim]
     bound = next((volume.name for volume in claimed if volume.is_bound), target.saved.source.name)
     target.last_volume = bound if target.is_renamed else target.volume.name
+    for volume in (target.volume, *volumes):
+        if volume.name == target.last_volume and volume.record.hold != Hold.EMPTY:
+            target.branch = volume.record.current_branch
     target.copies = [copy for copy in deleted if target.is_renamed or copy.volumes != (target.last_volume,)]
     if target.is_renamed:
         reason = "`skiff volumes undelete --as` there recovers it"

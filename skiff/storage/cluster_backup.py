@@ -372,6 +372,7 @@ def describe_volume(volume: Volume, reports: Mapping[str, Mapping[str, DiskRepor
         node=volume.node,
         generation=record.generation,
         chosen=record.chosen,
+        branch=record.current_branch,
         # A node of an earlier version does not know that a held volume may be corrupt.
         consistency=(Consistency.INCONSISTENT if record.repair else Consistency.UNKNOWN).value,
         olderCopies=tuple(sorted(replicas)),

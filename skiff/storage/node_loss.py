@@ -138,9 +138,16 @@ async def plan_recovery(
     description = f"{title}: on node {node}, {age} old, from {choice}"
     if any(entry.consistency != "consistent" for entry in chosen.entries):
         description += "; it will be held until you release it"
-    if chosen.generation < first.record.generation:
+    if chosen.kind == Kind.BACKUP and _has_been_elsewhere(first, chosen):
         description += f" (from before it came to this node, so another may have a newer copy: {advice})"
     return Recovery(volumes, TransferSpec("Failover", tuple(sources), node, first.node), description)
+
+
+def _has_been_elsewhere(volume: Volume, backup: Candidate) -> bool:
+    """Returns whether another node has had a volume since a backup, or since it was restored from that."""
+    record = volume.record
+    since = max(backup.generation, record.current_branch.generation if record.current_branch.backup else 0)
+    return any(generation >= since and node != volume.node for generation, node in record.history.items())
 
 
 async def inspect_replica(
@@ -179,7 +186,8 @@ def _choose(
     # The repository may have gone down with the node, and a dead mount would block.
     if not any(r.name == requested or (not requested and r in newest) for r in replicas):
         candidates += backups.candidates(cluster_id_of(cluster.layout), claims, requested)
-    return copy_choice.choose(candidates, tuple(claims), Goal.CONTINUE, requested)
+    current = {volume.name: volume.record.current_branch for volume in volumes}
+    return copy_choice.choose(candidates, tuple(claims), Goal.CONTINUE, requested, current)
 
 
 def _knows_later_backups(replica: Candidate, backups: Backups, last_sequence: int) -> bool:

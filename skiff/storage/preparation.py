@@ -12,12 +12,13 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
+from contracts.backup_manifests import Manifest
 from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
-from contracts.volume_records import LIVE, REPLICA, RESTORED, Copy, DiskReport, Hold, Replica
+from contracts.volume_records import LIVE, REPLICA, RESTORED, Branch, Copy, DiskReport, Hold, Replica
 from kubelet.volumes.local_path_store import DELETED
-from skiff.backup import exclusions, inventory, manifests, repository_check
+from skiff.backup import branches, exclusions, inventory, manifests, repository_check
 from skiff.backup.catalog import Consistency, VolumeBackup
-from skiff.backup.repository import Backups
+from skiff.backup.repository import Backups, cluster_id_of
 from skiff.backup.volume_data import new_repair_id
 from skiff.errors import CommandError
 from skiff.storage import copying, drain, node_loss, preconditions, volume_pods
@@ -113,9 +114,7 @@ class Preparation:
             overdue = self._cluster.clock.now() - record.replica.time - record.replicationSeconds
             is_expected_back = not is_declared_off(self._placement.nodes.get(record.replica.node))
             requested = record.replica.node if is_expected_back and overdue < REPLICA_NODE_GRACE_SECONDS else ""
-        # The record can be behind, as after a restore of the datastore.
-        recorded = record.backup.sequence if record.backup else 0
-        after = max(recorded, repository_check.last_sequence(self._cluster.layout))
+        after = self._last_sequence(self._volumes[0])
         copy = await self._begin_copy(requested)
         await copy.copy_live(needs_listing=True)
         await copy.finish_running()
@@ -141,6 +140,15 @@ class Preparation:
             for result, volume in zip(results, self._volumes, strict=True)
         ]
 
+    def _last_sequence(self, volume: Volume) -> int:
+        """Returns that of the cluster's last backup. The record can be behind, as after a restore of the datastore."""
+        recorded = volume.record.backup.sequence if volume.record.backup else 0
+        seen = (backup.sequence for backup in self._seen_backups())
+        return max(recorded, repository_check.last_sequence(self._cluster.layout), *seen)
+
+    def _seen_backups(self) -> Sequence[Manifest]:
+        return self._backups.seen(cluster_id_of(self._cluster.layout)) if self._backups else ()
+
     async def _copy_while_running(self) -> GroupCopy:
         copy = await self._begin_copy(self._spec.destination)
         await copy.copy_live()
@@ -157,7 +165,9 @@ class Preparation:
         copy.check_complete()
         await copy.update_images()
         results = zip(await self._seal(copy), self._volumes, strict=True)
-        return [replace(result, repairId=volume.record.repair_id) for result, volume in results]
+        return [
+            replace(r, repairId=volume.record.repair_id, branch=volume.record.current_branch) for r, volume in results
+        ]
 
     async def _check_movable(self, destination: str) -> None:
         for group in await self._cluster.groups_on(self._source):
@@ -331,7 +341,38 @@ class Preparation:
             if problem:
                 await self._warn(str(volume.claim), "BackupIsNewer", f"it {problem}")
         repair_id = self._repair_id_of(volume, destination.node, request.copy)
-        return replace(self._result(volume, destination.node, request.copy), problem=problem, repairId=repair_id)
+        result = replace(self._result(volume, destination.node, request.copy), problem=problem, repairId=repair_id)
+        return replace(result, branch=self._branch_of_copy(volume, result))
+
+    def _branch_of_copy(self, volume: Volume, result: VolumeStatus) -> Branch:
+        """Returns the branch of an existing copy that becomes the current one: a new one, unless it is the latest."""
+        record, report, latest = volume.record, self._inventories[volume.name].report, result.generation - 1
+        if result.copy == LIVE and report.generation == latest:
+            if (result.node, latest) == (volume.node, record.generation):
+                return report.branch or record.current_branch
+            return report.branch or Branch(generation=latest)  # the record is from a restored datastore
+        if (
+            latest == record.generation
+            and record.copy_hold != Hold.CONFLICT
+            and self._is_latest_replica(volume, result)
+        ):
+            return record.current_branch
+        return Branch(generation=result.generation, afterBackup=self._last_sequence(volume))
+
+    def _is_latest_replica(self, volume: Volume, result: VolumeStatus) -> bool:
+        """Returns whether a copy is the volume's replica, and known to be newer than all its backups."""
+        record, copies = volume.record, Copy.parse_all([result.copy])
+        if not copies or record.replica is None or record.replica.node != result.node:
+            return False
+        if (copies[0].kind, copies[0].generation) != (REPLICA, record.generation) or copies[
+            0
+        ].time < record.replica.time:
+            return False
+        sequences = [record.backup.sequence] if record.backup else []
+        for backup in self._seen_backups():
+            if (entry := backup.volume(volume.name)) and entry.snapshot:
+                sequences.append(backup.sequence)
+        return max(sequences, default=0) <= record.replica.afterBackup
 
     def _repair_id_of(self, volume: Volume, node: str, copy: str) -> str:
         """Returns the ID of the hold that an existing copy brings with it, or ""."""
@@ -377,7 +418,10 @@ class Preparation:
         if keeps_excluded:
             self._kept[name] = copy, list(saved.excluded)
         result = self._result(volume, destination.node, str(copy))
-        return replace(result, mark=str(saved), problem=problem, repairId=new_repair_id(saved.consistency))
+        branch = branches.from_backup(backup, saved_name, name, result.generation, self._last_sequence(volume))
+        return replace(
+            result, mark=str(saved), problem=problem, repairId=new_repair_id(saved.consistency), branch=branch
+        )
 
     async def _has_excluded_data(self, volume: Volume, saved: VolumeBackup, destination: str) -> bool:
         """Returns whether the volume's node has what a backup has excluded. Fails if the restore would lose that."""

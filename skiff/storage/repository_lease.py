@@ -121,6 +121,7 @@ async def circumstances(cluster: Cluster, location: str, own_run: str = "") -> C
         announce_removal=partial(readers.announce_removal, cluster.layout, location),
         expiry_obstacle="this cluster is a suspended copy" if await is_suspended(cluster) else obstacle,
         skipped_seconds=await asyncio.to_thread(skipped_seconds, cluster.layout.state),
+        branches={volume.name: volume.record.current_branch for volume in await cluster.volumes()},
     )
 
 

@@ -95,7 +95,7 @@ def _switch(results: Mapping[str, VolumeStatus], volume: Volume, is_chosen: bool
     chosen = {result.generation - 1: result.node} if result.copy == LIVE else {}
     history = dict(sorted({**chosen, **old.history, old.generation: volume.node}.items())[-MAX_HISTORY:])
     record = replace(old, generation=result.generation, origin=result.copy, history=history, replica=None)
-    record = replace(record, switchTime=int(SystemClock().now()), chosen=old.chosen or is_chosen)
+    record = replace(record, switchTime=int(SystemClock().now()), chosen=old.chosen or is_chosen, branch=result.branch)
     record = record.held_for(Repair(result.repairId) if result.repairId else None)
     return volume.patch(replace(record, stopped=False), result.node, result.path)
 

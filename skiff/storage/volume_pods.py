@@ -9,6 +9,7 @@ from apimachinery.errors import StatusError, tolerate
 from apimachinery.selectors import from_label_selector
 from component_base.suggested_commands import shell_command
 from kubeclient.drain import is_finished
+from skiff import readiness
 from skiff.errors import CommandError
 from skiff.node.workflow import Reporter
 from skiff.storage.cluster import Cluster, Volume, describe_claims, pods_using
@@ -90,16 +91,20 @@ async def delete_misplaced(cluster: Cluster, volumes: Sequence[Volume], previous
 
 
 async def wait_until_ready(cluster: Cluster, volumes: Sequence[Volume], seconds: float) -> str:
-    """Waits for Ready or completed pods on the volumes' node. Returns the problem, or ""."""
-    deadline = cluster.clock.monotonic() + seconds
+    """Waits for pods on the volumes' node that stay Ready or have completed. Returns the problem, or ""."""
+    watch = readiness.LastingReadiness(cluster.clock.monotonic() + seconds)
     while True:
         pods = pods_using(volumes, await cluster.pods(volumes[0].claim.namespace))
         here = [pod for pod in pods if pod["spec"].get("nodeName") == volumes[0].node]
         waiting = [pod for pod in pods if not is_finished(pod) and not is_condition_true(pod, "Ready")]
-        if not waiting and any(pod["status"].get("phase") != "Failed" for pod in here):
+        is_ready = not waiting and any(pod["status"].get("phase") != "Failed" for pod in here)
+        watch.observe(cluster.clock.monotonic(), is_ready, here)
+        if watch.has_lasted:
             return ""
-        if cluster.clock.monotonic() >= deadline:
-            state = f"pod {pod_key(waiting[0])} is not Ready" if waiting else "no pod uses it"
+        if watch.is_over:
+            state = f"its pods {readiness.describe_instability()}" if is_ready else "no pod uses it"
+            if waiting:
+                state = f"pod {pod_key(waiting[0])} is not Ready"
             hint = f"see `{shell_command('skiffctl why -n', volumes[0].claim.namespace)}`"
             return f"{describe_claims(volumes)} is on node {volumes[0].node}, but {state}; {hint}"
         await cluster.clock.sleep(2 * POLL_SECONDS)

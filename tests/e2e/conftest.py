@@ -28,6 +28,7 @@ ASKED_FOR = {
     "SKIFF_TEST_SIZED": "test_sized_volumes.py",
     "SKIFF_TEST_WORKER_LIMITS": "test_worker_limits.py",
     "SKIFF_TEST_HELD_VOLUMES": "test_held_volumes.py",
+    "SKIFF_TEST_ROLLBACK_FAILOVER": "test_rollback_failover.py",
     "SKIFF_TEST_LOST_VOLUMES": "test_lost_volumes.py",
     "SKIFF_TEST_CLUSTER_BACKUPS": "test_cluster_backups.py",
     "SKIFF_TEST_BACKUP_PASSWORD": "test_backup_password.py",

@@ -26,6 +26,7 @@ from contracts.backup_manifests import Manifest, ManifestNode, ManifestVolume
 from kubeclient.discovery import discover_resources
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff import readiness
 from skiff.__main__ import root
 from skiff.backup import credentials, namespace_restore, restore, restore_outcome
 from skiff.backup.archive import STORE, BackupSummary
@@ -74,7 +75,7 @@ class Site:
         monkeypatch.setattr(claim_restore, "restore_volumes", self._restore_volumes)
         monkeypatch.setattr(claim_restore, "restore_exactly", self._restore_exactly)
         monkeypatch.setattr(namespace_restore, "RETRY_DELAYS", (0.0, 0.2, 0.5))
-        monkeypatch.setattr(restore_outcome, "STABLE_SECONDS", 0.0)
+        monkeypatch.setattr(readiness, "MIN_READY_SECONDS", 0.0)
         monkeypatch.setattr(pod_quota, "CACHE_SECONDS", 0.0)
         for module in (restore_outcome, objects, volume_pods):
             monkeypatch.setattr(module, "POLL_SECONDS", 0.05)

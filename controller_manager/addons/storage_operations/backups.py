@@ -1,6 +1,6 @@
 """Decides when the cluster is backed up, and which objects of past backups are kept. Pure."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -14,6 +14,7 @@ from contracts.storage_operations import (
     current_cycle,
     runs_of,
 )
+from contracts.volume_records import VolumeRecord
 from controller_manager.views import Node
 
 #: A new schedule leaves its first backup to the command that has created it, and a new node has time to start.
@@ -21,14 +22,32 @@ FIRST_DELAY_SECONDS = 30.0
 HISTORY_LIMIT = 10
 #: In one interval, since a node may come and go all the time.
 MAX_EARLY_RETRIES = 20
+#: From the restore of a volume to its extra backup. A rollback has time to finish, and its owner to undo it.
+RESTORE_DELAY_SECONDS = 600.0
+
+
+def restore_times(volumes: Iterable[tuple[str, VolumeRecord]]) -> dict[str, float]:
+    """Returns when each node last got a restored volume that has no backup since. `volumes` has (node, record)."""
+    times: dict[str, float] = {}
+    for node, record in volumes:
+        after = record.current_branch.afterBackup
+        if after is None or record.hold or (record.backup and record.backup.sequence > after):
+            continue
+        times[node] = max(times.get(node, 0.0), record.switchTime)
+    return times
 
 
 def next_backup(
-    schedule: ClusterBackupSchedule, backups: Sequence[ClusterBackup], nodes: Mapping[str, Node], now: float
+    schedule: ClusterBackupSchedule,
+    backups: Sequence[ClusterBackup],
+    nodes: Mapping[str, Node],
+    now: float,
+    restored: Mapping[str, float] | None = None,
 ) -> tuple[float, BackupSpec] | None:
     """Returns the next backup and when it is due. `backups` are sorted oldest first.
 
     A node that has joined or returned is backed up at once, and one that has failed after a tenth of the interval.
+    One that is in `restored`, the result of `restore_times`, is backed up again. These backups displace no others.
     """
     runs = [run for run in runs_of(schedule, backups, now) if run.is_scheduled and not run.spec.verify]
     unfinished = [run for run in runs if not run.status.phase.is_final]
@@ -53,6 +72,10 @@ def next_backup(
             since = timestamps.parse_or(ready.lastTransitionTime, 0.0)
             has_returned = since > cycle[-1].created and len(cycle) < MAX_EARLY_RETRIES
             due[name] = min(retry, since + FIRST_DELAY_SECONDS) if has_returned or name not in tried else retry
+    for name, time in (restored or {}).items():
+        is_available = name in nodes and nodes[name].is_available and name not in late
+        if is_available and cycle[-1].created < time <= now and len(cycle) < MAX_EARLY_RETRIES:
+            due.setdefault(name, time + RESTORE_DELAY_SECONDS)
     regular = schedule.spec.next_time(cycle[0].created)
     if due and max(now, first := min(due.values())) < regular:
         return first, replace(full, nodes=tuple(sorted(name for name, time in due.items() if time <= max(first, now))))

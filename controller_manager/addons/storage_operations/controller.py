@@ -146,11 +146,12 @@ class StorageOperationsController(Controller):
         for storage_node in self._nodes.values():
             if storage_node.out_of_service == api.FAILOVER_TAINT_VALUE and storage_node.node.is_available:
                 actions.append(_remove_taint(storage_node.node))
-        delay = None
+        delay, standard = None, filter(is_local_path_volume, self._volumes.values())
+        restored = backups.restore_times((v.node, VolumeRecord.parse(v.metadata.annotations)) for v in standard)
         for schedule in schedules if self._may_start_operations else ():
             name, nodes = schedule.metadata.name, dict(self._node_informer.items())
-            planned = backups.next_backup(schedule, past, nodes, now), backups.next_verification(schedule, past, now)
-            for due, spec in filter(None, planned):
+            backup = backups.next_backup(schedule, past, nodes, now, restored)
+            for due, spec in filter(None, (backup, backups.next_verification(schedule, past, now))):
                 if due <= now:
                     earlier = [backup for backup in past if backup.spec.schedule == name]
                     actions.append(_create(ClusterBackup, spec, f"scheduled-{name[:63].rstrip('.')}", earlier))
@@ -247,6 +248,7 @@ class StorageOperationsController(Controller):
         self, volume: PersistentVolume, policy: ReplicationPolicy, earlier: Sequence[VolumeTransfer]
     ) -> VolumeRecord:
         record = copies.with_current_hold(volume, VolumeRecord.parse(volume.metadata.annotations), self._nodes)
+        record = copies.with_current_branch(volume, record, self._nodes)
         relevant = (t.status for t in earlier if t.is_automatic or t.status.phase != Phase.FAILED)
         last = [status for status in relevant if status.phase.is_final][-1:]
         error = last[0].message if policy.interval and last and last[0].phase == Phase.FAILED else policy.error

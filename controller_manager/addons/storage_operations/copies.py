@@ -69,6 +69,18 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
     return record.held_for(record.repair)
 
 
+def with_current_branch(
+    volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]
+) -> VolumeRecord:
+    """Records the branch that a restore on the volume's node has begun without a new generation."""
+    own = nodes[volume.node].reports.get(volume.metadata.name) if volume.node in nodes else None
+    if own is None or not own.isLive or own.generation != record.generation or own.branch in (None, record.branch):
+        return record
+    # The replica has the data that were replaced. If those were lost instead, `with_current_hold` needs it.
+    was_overwritten = bool(own.branch and own.branch.backup) and own.lostPeriod is None
+    return replace(record, branch=own.branch, replica=None if was_overwritten else record.replica)
+
+
 def clean_up(volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]) -> Iterator[Action]:
     """Has the nodes move obsolete copies to their trash, but only while the current one is known to exist."""
     name, current = volume.metadata.name, volume.node

@@ -76,6 +76,7 @@ class FakeCluster(Cluster):
         node_state.update(self.layout, cluster_id="ours")
         backup = fakes.manifest(1, *map(fakes.saved_volume, NAMES), time=50)
         self.repositories = Mock(nodes=set(), find=Mock(return_value=backup), candidates=Mock(return_value=[]))
+        self.repositories.seen = Mock(return_value=[])
         #: The errors of the files that a restore cannot read.
         self.unreadable: dict[str, str] = {}
         monkeypatch.setattr("skiff.storage.agent.receiver.Restic", Mock())

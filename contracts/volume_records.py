@@ -37,6 +37,8 @@ _DAY_SECONDS = 86_400
 _COPY_NAME = re.compile(rf"\A({REPLICA}|{RESTORED})\.([0-9]{{1,10}})\.([0-9]{{1,14}})\Z")
 
 Generation = Annotated[int, msgspec.Meta(ge=0, lt=1 << 31)]
+#: For the schema of a CRD, in which an exclusive maximum has another form.
+_Counter = Annotated[int, msgspec.Meta(ge=0, le=1 << 52)]
 RepairId = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{0,16}\Z")]
 CopyName = Annotated[str, msgspec.Meta(pattern=_COPY_NAME.pattern)]
 
@@ -138,10 +140,10 @@ class Branch(JsonStruct, frozen=True):
     """
 
     #: The volume's generation when it began.
-    generation: Generation = 0
+    generation: _Counter = 0
     #: The sequence of the cluster's last backup when it began. It is absent if that is unknown, as after a restore by
     #: an earlier version; the branch then has the backups from its generation on.
-    afterBackup: Annotated[int, msgspec.Meta(ge=0, lt=1 << 53)] | None = None
+    afterBackup: _Counter | None = None
     #: The ID of the backup whose data it began with. It is absent if it began with a copy on a node.
     backup: Annotated[str, msgspec.Meta(max_length=64)] = ""
     #: The name of the volume in that backup, if that differs.

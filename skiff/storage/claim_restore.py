@@ -20,7 +20,7 @@ from kubelet.volumes.local_path_store import DELETED
 from skiff.backup import branches, copy_choice, exclusions, inventory, namespace_restore_plan
 from skiff.backup.copy_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
 from skiff.backup.namespace_restore_plan import SavedObject
-from skiff.backup.repository import Backups, prune_lock
+from skiff.backup.repository import Backups, cluster_id_of, prune_lock
 from skiff.backup.restore_context import RestoreContext, SavedVolume
 from skiff.backup.restore_source import trash_candidate, use_flag
 from skiff.errors import CommandError
@@ -142,7 +142,7 @@ def _choose(context: RestoreContext, target: _Target) -> Choice | None:
     candidates = [*target.copies, *context.backups.candidates(context.manifest.clusterId, claims, backup_id)]
     candidates += [present] if present and not target.is_renamed else []
     current = branches.last_recorded(context.backups.seen(context.manifest.clusterId))
-    if target.branch is not None and context.is_same_cluster:
+    if target.branch is not None and context.manifest.clusterId == cluster_id_of(context.layout):
         current[target.last_volume] = target.branch
     goal = Goal.OVERWRITE if replaces else Goal.RECOVER
     choice = copy_choice.choose(candidates, tuple(claims), goal, requested, current)

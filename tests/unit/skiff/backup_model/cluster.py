@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, patch
 
 import msgspec
 from msgspec.structs import replace
@@ -16,20 +17,20 @@ from apimachinery import Obj
 from contracts import volume_records
 from contracts.local_path_volumes import PROVISIONER, node_affinity_for
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT, TransferSpec, VolumeStatus
-from contracts.volume_records import LIVE, DiskReport
+from contracts.volume_records import LIVE, Branch, DiskReport
 from contracts.volumes import PROVISIONED_BY, VOLUMES
 from skiff.backup import manifests
 from skiff.backup.catalog import RUN_TAG, VOLUME_TAG, Consistency, NodeBackup, VolumeBackup
 from skiff.backup.repository import Backups
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
-from skiff.storage import transfer
+from skiff.storage import drain, transfer
 from skiff.storage.agent.delta_messages import Outcome
 from skiff.storage.agent.volumes import Inventory
 from skiff.storage.cluster import Cluster, Volume
 from skiff.storage.preparation import Preparation
 from tests.unit.skiff.backup_model.fakes import MemoryApi, MemoryRestic, Storage, Time
-from tests.unit.skiff.backup_model.model import Copy
+from tests.unit.skiff.backup_model.model import Copy, History
 
 CONTROL_PLANE, *WORKERS = NODES = ("cp", "w1", "w2")
 
@@ -40,8 +41,9 @@ class Data:
 
     claim: str
     node: str
-    live: str | None = "empty"
+    live: str | None
     generation: int = 0
+    branch: Branch | None = None
     trash: Copy | None = None
     replica: Copy | None = None
     #: The names of all replicas that it has had.
@@ -67,6 +69,7 @@ class SimulatedCluster(Cluster):
         self.storage = storage
         self.data: dict[str, Data] = {}
         self.lost_node = ""
+        self.history = History()
         #: The volumes whose data the owner has chosen.
         self.chosen: set[str] = set()
 
@@ -91,11 +94,14 @@ class SimulatedCluster(Cluster):
         spec = {"claimRef": reference, "capacity": {"storage": "1Gi"}, "local": {}}
         metadata = {"name": name, "annotations": {PROVISIONED_BY: PROVISIONER}}
         self.client.put(VOLUMES, {"metadata": metadata, "spec": spec | {"nodeAffinity": node_affinity_for(node)}})
-        self.data[name] = Data(claim, node)
+        self.data[name] = Data(claim, node, live=f"{name} is empty")
+        self.history.write(name, f"{name} is empty")
 
     def write(self) -> None:
         for name, data in self.data.items():
-            data.live = data.live and f"{name} at {self.clock.advance()}"
+            if data.live:
+                data.live = f"{name} at {self.clock.advance()}"
+                self.history.write(name, data.live)
 
     def delete(self, name: str) -> None:
         self.client.objects.pop(f"{VOLUMES}/{name}", None)
@@ -116,7 +122,7 @@ class SimulatedCluster(Cluster):
     def _inspect(self, node: str, name: str) -> Inventory:
         data = self.data[name]
         if node == data.node:
-            report = DiskReport(generation=data.generation, isLive=bool(data.live))
+            report = DiskReport(generation=data.generation, isLive=bool(data.live), branch=data.branch)
             return Inventory(report, "/volume", (data.trash.name,) if data.trash else ())
         copies = (data.replica.name,) if data.replica and node == data.replica_node else ()
         return Inventory(DiskReport(supersededBy=data.generation, successor=data.node, copies=copies), "/volume", ())
@@ -192,6 +198,8 @@ class SimulatedCluster(Cluster):
         """Stands in for `transfer.start`."""
         [request] = spec.volumes
         name, data = request.name, self.data[request.name]
+        node = spec.destination or (CONTROL_PLANE if data.node == self.lost_node else data.node)
+        result = await self._prepare(spec, node, backups)
         if request.snapshot:
             assert backups is not None
             data.live = self.extract(backups, request.snapshot, request.savedName)
@@ -202,14 +210,33 @@ class SimulatedCluster(Cluster):
             if not (source and source.trash):
                 raise CommandError(f"there is no copy {request.copy}")
             data.live, source.trash = source.trash.content, None
-        node = spec.destination or (CONTROL_PLANE if data.node == self.lost_node else data.node)
-        self.data[name] = dataclasses.replace(data, node=node, generation=data.generation + 1, replica=None, trash=None)
+        self.data[name] = dataclasses.replace(
+            data, node=node, generation=result.generation, branch=result.branch, replica=None, trash=None
+        )
+        self.history.heads[name] = data.live or self.history.heads[name]
         if is_chosen := spec.type in ("Restore", "Select"):
             self.chosen.add(name)
-        result = VolumeStatus(name, data.claim, node, generation=data.generation + 1, copy=request.copy)
         await self.update(name, lambda volume: volume.patch(replace(volume.record, stopped=True)))
         await self.update(name, partial(transfer._switch, {name: result}, is_chosen=is_chosen))
         return []
+
+    async def _prepare(self, spec: TransferSpec, node: str, backups: Backups | None) -> VolumeStatus:
+        """Lets skiff describe the new copy. The agents do nothing."""
+        [request] = spec.volumes
+        volume, data = await self.volume_of(request.name), self.data[request.name]
+        operation: Any = SimpleNamespace(cluster=self, object=SimpleNamespace(spec=spec), report=self.report)
+        agent: Any = SimpleNamespace(node=node, call=returning(None))
+        agents: Any = SimpleNamespace(get=returning(agent))
+        preparation: Any = Preparation(operation, [volume], agents, agents, backups)
+        preparation._placement = SimpleNamespace(nodes={})
+        report = DiskReport(generation=data.generation, isLive=True, branch=data.branch)
+        preparation._inventories = {volume.name: Inventory(report, "/volume", (request.copy,))}
+        if spec.type != "Migrate":
+            return await preparation._provide(volume, request, agent)
+        preparation._copy_while_running = preparation._stop_pods = returning(AsyncMock(check_complete=lambda: None))
+        preparation._seal = returning([preparation._result(volume, node, "")])
+        with patch.object(drain, "unless_uncordoned", lambda _, work: work()):
+            return (await preparation._migrate())[0]
 
 
 def returning(value: object) -> Callable[..., Any]:

@@ -100,9 +100,17 @@ async def set_schedule(cluster: SimulatedCluster, name: str, policy: Policy, is_
 
 
 async def back_up(
-    cluster: SimulatedCluster, name: str, is_scheduled: bool, marks: Mapping[str, str], incident: str = ""
+    cluster: SimulatedCluster,
+    name: str,
+    is_scheduled: bool,
+    marks: Mapping[str, str],
+    incident: str = "",
+    namespace: str = "",
 ) -> None:
-    """`incident` is one of CRASHES, which may raise KilledError, or a worker that forges its report."""
+    """`incident` is one of CRASHES, which may raise KilledError, or a worker that forges its report.
+
+    With a `namespace`, it is the state that a rollback saves.
+    """
 
     async def write_part(self: Any, part: Part, agent: object, node: object, in_main: set[str]) -> None:
         part.is_worker = part.node in WORKERS
@@ -125,7 +133,10 @@ async def back_up(
     )
     crash = patch.object(*CRASHES[incident], side_effect=KilledError) if incident in CRASHES else nullcontext()
     with crash, patch.object(PartWriter, "_write", write_part):
-        await cluster_backup._Backup(operation, await schedule.require(cluster, name), REPOSITORIES[name]).run()
+        planned, selection = await schedule.require(cluster, name), None
+        if namespace:
+            selection = cluster_backup.Selection(namespace, {v.name: () for v in cluster.bound().values()}, ())
+        await cluster_backup._Backup(operation, planned, REPOSITORIES[name], selection).run()
 
 
 @dataclass

@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from contracts.backup_manifests import MANIFESTS
 from contracts.storage_operations import SCHEDULES, TransferSpec
-from contracts.volume_records import LIVE
+from contracts.volume_records import LIVE, TRUNK
 from skiff.backup.repository import Backups
 from skiff.backup.restore_context import RestoreOptions
 from skiff.errors import CommandError
@@ -97,12 +97,14 @@ class BackupMachine(RuleBasedStateMachine):
     # Backups and their expiry
 
     @rule(name=schedules, is_scheduled=st.booleans(), marks=marks)
-    def back_up(self, name: str, is_scheduled: bool, marks: Mapping[str, str], incident: str = "") -> None:
+    def back_up(
+        self, name: str, is_scheduled: bool, marks: Mapping[str, str], incident: str = "", namespace: str = ""
+    ) -> None:
         self.cluster.write()
         moment, date = self.time.advance(), self.time.now()
         snapshots, before = self.storage.ids(), self.stored_manifests(name)
         with suppress(KilledError):
-            self.run(commands.back_up(self.cluster, name, is_scheduled, marks, incident))
+            self.run(commands.back_up(self.cluster, name, is_scheduled, marks, incident, namespace))
         after = self.stored_manifests(name)
         assert len(after.keys() - before.keys()) == (incident != "before the manifest")
         for key in after.keys() - before.keys():
@@ -113,10 +115,13 @@ class BackupMachine(RuleBasedStateMachine):
                 for volume, data in self.cluster.data.items()
                 if data.live
             ]
+            copies = [replace(copy, is_saved_state=bool(namespace)) for copy in copies]
             bound = {volume.name: claim for claim, volume in self.cluster.bound().items()}
             added = self.storage.ids() - snapshots
             places = {volume: self.cluster.data[volume].node for volume in bound}
-            self.retained.append(Backup(key, name, is_scheduled, moment, date, copies, bound, places, added))
+            self.retained.append(
+                Backup(key, name, is_scheduled, moment, date, copies, bound, places, added, bool(namespace))
+            )
             if is_scheduled:
                 self.check_expiry(name, set(after), date)
                 if incident not in CRASHES and moment - self.last_step > DAY:
@@ -151,6 +156,11 @@ class BackupMachine(RuleBasedStateMachine):
             "the policy": model.kept_by(schedule.policy, backups, date),
             "a clock step": [{backup.id} for backup in backups if self.time.moment - self.last_step < DAY],
             "the last good copy": [kept for volume in backups[-1].claims for kept in model.last_good(volume, backups)],
+            "the last good copy since a restore": [
+                kept
+                for volume in backups[-1].claims
+                for kept in model.last_good_since_restore(volume, backups, self.cluster.history)
+            ],
             "a recreated PVC": [kept for volume in recent for kept in model.last_good(volume, backups)],
             "an unconfirmed change": [
                 kept
@@ -174,7 +184,8 @@ class BackupMachine(RuleBasedStateMachine):
         schedule, backups = self.schedules[name], self.scheduled(name)
         if schedule.unsettled <= 0:
             predecessors = {volume for backup in backups for volume in backup.claims} - backups[-1].claims.keys()
-            limit = model.most_backups(schedule.policy, backups, date, len(predecessors))
+            restored = {volume for backup in backups for volume in backup.claims} & self.cluster.history.origins.keys()
+            limit = model.most_backups(schedule.policy, backups, date, len(predecessors) + len(restored))
             assert len(backups) <= limit, "too many backups stay"
         if not self.cluster.lost_node:
             used = self.foreign.union(self.abandoned, *(backup.snapshots for backup in self.retained))
@@ -282,11 +293,11 @@ class BackupMachine(RuleBasedStateMachine):
             if data.replica_node == self.cluster.lost_node:
                 data.replica = None
 
-    @precondition(lambda self: self.retained)
+    @precondition(lambda self: self.whole_backups())
     @rule(pick=picks)
     def restore_datastore(self, pick: int) -> None:
         """The schedules carry over. The owner keeps what the nodes have, and deletes volumes that the API lacks."""
-        cluster, backup = self.cluster, self.retained[~pick % len(self.retained)]
+        cluster, backup = self.cluster, self.whole_backups()[~pick % len(self.whole_backups())]
         _, objects = commands.open_backup(cluster, self.open(), RestoreOptions(snapshot=backup.id))
         carried = {path: body for path, body in cluster.client.objects.items() if path.startswith(SCHEDULES)}
         cluster.client.objects = objects | carried
@@ -302,6 +313,12 @@ class BackupMachine(RuleBasedStateMachine):
         self.noticed.clear()
 
     # Restores
+
+    def whole_backups(self) -> list[Backup]:
+        return [backup for backup in self.retained if not backup.is_saved_state]
+
+    def last_backup_of(self, claim: str) -> Backup:
+        return next(backup for backup in reversed(self.whole_backups()) if claim in backup.claims.values())
 
     def missed(self) -> list[Backup]:
         """Returns the vanished backups whose contents are still known."""
@@ -326,7 +343,7 @@ class BackupMachine(RuleBasedStateMachine):
         return sorted((copy for copy in found if copy.claim == claim), key=lambda copy: copy.moment)
 
     def is_described(self, claim: str) -> bool:
-        return any(claim in backup.claims.values() for backup in self.retained)
+        return any(claim in backup.claims.values() for backup in self.whole_backups())
 
     def identify(self, plan: Plan, copies: Sequence[Copy]) -> Copy:
         chosen = plan.choice.chosen
@@ -338,6 +355,10 @@ class BackupMachine(RuleBasedStateMachine):
         chosen = self.identify(plan, copies)
         model.check_default(chosen, eligible)
         model.check_named(chosen, copies, [copy.name for copy in plan.choice.newer])
+
+    def check_not_rejected(self, volume: str, chosen: Copy) -> None:
+        is_rejected = chosen.volume == volume and self.cluster.history.is_rejected(chosen)
+        assert not is_rejected, f"chose a rejected copy: {chosen}, after {self.cluster.history.origins.get(volume)}"
 
     def check_refusal(self, error: CommandError, eligible: Sequence[Copy]) -> None:
         # Until there is a manifest, nothing tells a forgery from the backup of an earlier version.
@@ -352,13 +373,17 @@ class BackupMachine(RuleBasedStateMachine):
     def default_failover(self, backups: Backups, claim: str) -> Plan | None:
         if (volume := self.cluster.bound().get(claim)) is None:
             return None
-        copies = [copy for copy in self.copies(claim) if copy.volume == volume.name and copy.kind != "trash"]
+        history, copies = self.cluster.history, self.copies(claim)
+        defaults = history.defaults(volume.name, [copy for copy in copies if copy.kind != "trash"])
+        eligible = [copy for copy in defaults if copy.volume == volume.name]
+        eligible = eligible or [copy for copy in defaults if history.is_origin(volume.name, copy)]
         try:
             plan = self.run(commands.plan_failover(self.cluster, backups, volume))
         except CommandError as error:
-            self.check_refusal(error, copies)
+            self.check_refusal(error, eligible)
             return None
-        self.judge(plan, copies, copies)
+        self.check_not_rejected(volume.name, self.identify(plan, copies))
+        self.judge(plan, eligible, [copy for copy in copies if copy.kind != "trash"])
         return plan
 
     def default_restore(self, backups: Backups, claim: str) -> Plan | None:
@@ -368,17 +393,36 @@ class BackupMachine(RuleBasedStateMachine):
         volume = self.cluster.bound().get(claim)
         if volume and ((data := self.cluster.data[volume.name]).live or data.trash):  # then the owner wants a backup
             eligible = [copy for copy in copies if copy.kind == "backup" or copy.volume != volume.name]
-        last = next(backup for backup in reversed(self.retained) if claim in backup.claims.values())
+        last = self.last_backup_of(claim)
+        name = volume.name if volume else next(name for name in last.claims if last.claims[name] == claim)
+        eligible = self.cluster.history.defaults(name, eligible)
+        # The record of a restore goes with the volume, and its disk, unless a backup has it.
+        since = self.cluster.history.origins.get(name, (None, 0))[1]
+        is_forgotten = not volume and not self.cluster.data[name].trash and since > last.moment
         try:
             plan = self.run(commands.plan_restore(self.cluster, backups, claim))
         except CommandError as error:
             # A node can make up a trash entry, so it counts only if the volume's known node vouches for it.
             expected = {volume.name} if volume else {v for v in last.claims if last.nodes[v] != self.cluster.lost_node}
             has_other_trash = any(copy.kind == "trash" and copy.volume not in expected for copy in copies)
-            if not (has_other_trash or any(backup.moment > last.moment for backup in self.missed())):
+            was_saved = not volume and any(copy.is_saved_state for copy in copies)
+            is_unsettled = since > 0 and len({copy.volume for copy in copies}) > 1
+            if not (
+                has_other_trash
+                or is_forgotten
+                or was_saved
+                or is_unsettled
+                or any(backup.moment > last.moment for backup in self.missed())
+            ):
                 self.check_refusal(error, eligible)
             return None
         chosen = self.identify(plan, copies)
+        if is_forgotten:
+            assert not any(b.is_saved_state and b.moment > chosen.moment and name in b.claims for b in self.retained), (
+                f"chose a rejected copy: {chosen}, from before a rollback"
+            )
+            return plan
+        self.check_not_rejected(name, chosen)
         if chosen.volume in self.cluster.chosen:  # the owner has decided against the earlier volumes
             eligible = [copy for copy in eligible if copy.volume == chosen.volume or copy.moment > chosen.moment]
         self.judge(plan, eligible, copies)
@@ -401,11 +445,28 @@ class BackupMachine(RuleBasedStateMachine):
             if volume and is_failover:
                 plan = self.run(commands.plan_failover(self.cluster, backups, volume, wanted.name))
             else:
-                last = next(backup for backup in reversed(self.retained) if claim in backup.claims.values())
-                flags = {"snapshot": last.id, "copies": {claim: wanted.name}}
+                flags = {"snapshot": self.last_backup_of(claim).id, "copies": {claim: wanted.name}}
                 plan = self.run(commands.plan_restore(self.cluster, backups, claim, **flags))
+        self.execute(plan, wanted)
+
+    @precondition(lambda self: self.retained and not self.cluster.lost_node and self.cluster.bound())
+    @rule(pick=picks)
+    def roll_back(self, pick: int) -> None:
+        """Saves the present state, and restores a backup. If that is such a state, it undoes a rollback."""
+        target = self.retained[~pick % len(self.retained)]
+        self.back_up(target.repository, False, {}, namespace="shop")
+        backups = self.open()
+        for copy in target.copies:
+            self.execute(self.run(commands.plan_restore(self.cluster, backups, copy.claim, snapshot=copy.name)), copy)
+
+    def execute(self, plan: Plan, wanted: Copy) -> None:
+        generation, branch = self.cluster.data[plan.volume].generation, self.cluster.data[plan.volume].branch
         self.run(plan.execute())
         assert self.cluster.data[plan.volume].live == wanted.content, f"restored other data than {wanted}"
+        data = self.cluster.data[plan.volume]
+        # Whether a replica is the latest copy can be unknown. If skiff wrongly says so, it chooses a rejected one later.
+        if data.generation != generation and not (wanted.kind == "replica" and data.branch == (branch or TRUNK)):
+            self.cluster.history.origins[plan.volume] = wanted, self.time.advance()
         self.replaced.pop(plan.volume, None)
         for noticed in self.noticed.values():
             noticed.discard(plan.volume)

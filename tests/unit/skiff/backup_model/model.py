@@ -30,6 +30,42 @@ class Copy:
     moment: int
     quality: int = GOOD
     is_lost: bool = False
+    #: Whether a rollback has saved it, for its undo.
+    is_saved_state: bool = False
+
+
+@dataclass
+class History:
+    """The true tree of all contents, and where each volume is in it."""
+
+    #: By content, those from which it has developed, and itself.
+    ancestors: dict[str, frozenset[str]] = field(default_factory=dict)
+    #: By volume, its latest content, even if that is lost.
+    heads: dict[str, str] = field(default_factory=dict)
+    #: By volume, the last copy that has replaced its data and was not simply its latest replica, and when.
+    origins: dict[str, tuple[Copy, int]] = field(default_factory=dict)
+
+    def write(self, volume: str, content: str) -> None:
+        self.ancestors[content] = self.ancestors.get(self.heads.get(volume, ""), frozenset()) | {content}
+        self.heads[volume] = content
+
+    def is_rejected(self, copy: Copy) -> bool:
+        """Returns whether a copy has writes that its volume has since dropped."""
+        return copy.content not in self.ancestors.get(self.heads[copy.volume], {copy.content})
+
+    def is_origin(self, volume: str, copy: Copy) -> bool:
+        origin = self.origins.get(volume, (None,))[0]
+        return origin is not None and (origin.kind, origin.name, origin.volume) == ("backup", copy.name, copy.volume)
+
+    def defaults(self, volume: str, copies: Sequence[Copy]) -> list[Copy]:
+        """Leaves out the saved states, and the volume's backups from before its last restore, except the restored one."""
+        since = self.origins.get(volume, (None, 0))[1]
+        return [
+            copy
+            for copy in copies
+            if self.is_origin(volume, copy)
+            or not (copy.is_saved_state or (copy.kind == "backup" and copy.volume == volume and copy.moment < since))
+        ]
 
 
 @dataclass
@@ -45,6 +81,7 @@ class Backup:
     claims: dict[str, str]
     nodes: dict[str, str]
     snapshots: set[str] = field(repr=False)
+    is_saved_state: bool = False
 
     @property
     def flawed_volumes(self) -> set[str]:
@@ -73,11 +110,21 @@ def last_good(volume: str, backups: Sequence[Backup]) -> list[set[str]]:
     return [{backup.id} for backup in backups if volume in backup.claims.keys() - backup.flawed_volumes][-1:]
 
 
-def most_backups(policy: Policy, backups: Sequence[Backup], date: int, predecessors: int) -> int:
-    """Returns how many of one schedule's backups may stay. Better ones may stand in for each kind of flaw."""
+def last_good_since_restore(volume: str, backups: Sequence[Backup], history: History) -> list[set[str]]:
+    """Like `last_good`, among the backup that the volume was restored from and those since."""
+    copies = history.defaults(volume, [copy for backup in backups for copy in backup.copies])
+    own = [copy for copy in copies if copy.volume == volume or history.is_origin(volume, copy)]
+    return [{copy.name} for copy in own if copy.quality == GOOD][-1:]
+
+
+def most_backups(policy: Policy, backups: Sequence[Backup], date: int, pinned: int) -> int:
+    """Returns how many of one schedule's backups may stay. Better ones may stand in for each kind of flaw.
+
+    `pinned` is the number of volumes that were replaced or restored, each of which may keep one more.
+    """
     flaws = len(MARKS) * len({volume for backup in backups for volume in backup.flawed_volumes})
     flaws += any(not backup.claims for backup in backups)
-    return sum(policy) + flaws * policy.last + predecessors + sum(backup.date > date for backup in backups)
+    return sum(policy) + flaws * policy.last + pinned + sum(backup.date > date for backup in backups)
 
 
 def is_doubtful(copies: Sequence[Copy]) -> bool:
@@ -101,5 +148,9 @@ def check_default(chosen: Copy, eligible: Sequence[Copy]) -> None:
 
 def check_named(chosen: Copy, copies: Sequence[Copy], named: Collection[str]) -> None:
     for other in copies:
-        if other.volume == chosen.volume and other.moment > chosen.moment and not other.is_lost:
+        if (
+            other.volume == chosen.volume
+            and other.moment > chosen.moment
+            and not (other.is_lost or other.is_saved_state)
+        ):
             assert other.name in named, f"chose {chosen} without naming the newer {other}"

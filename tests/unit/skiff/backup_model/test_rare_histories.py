@@ -17,7 +17,31 @@ BACK_UP = methodcaller("back_up", "nas", True, {})
 REPLICATE = methodcaller("replicate")
 RESTORE_DATASTORE = methodcaller("restore_datastore", pick=0)
 SLOW_CLOCK, RIGHT_CLOCK, FAST_CLOCK = (methodcaller("set_clock", days * DAY) for days in (-400, 0, 400))
+ROLL_BACK, UNDO = methodcaller("roll_back", pick=1), methodcaller("roll_back", pick=0)
+LOSE_NODE = methodcaller("lose_or_replace_node", "w1")
+FAIL_OVER = methodcaller("bring_back", CLAIM, is_failover=True, pick=None)
 HISTORIES = {
+    "a node is lost after a rollback": [BACK_UP, ROLL_BACK, LOSE_NODE, FAIL_OVER],
+    "a rollback is undone": [BACK_UP, ROLL_BACK, UNDO, LOSE_NODE, FAIL_OVER],
+    "two rollbacks in a row": [BACK_UP, BACK_UP, methodcaller("roll_back", pick=2), methodcaller("roll_back", pick=2)],
+    "a migration after a rollback": [BACK_UP, ROLL_BACK, methodcaller("move", CLAIM, 22)],
+    "replicas before and after a rollback": [BACK_UP, REPLICATE, ROLL_BACK, REPLICATE, LOSE_NODE, FAIL_OVER],
+    "the datastore is from before a rollback": [BACK_UP, ROLL_BACK, RESTORE_DATASTORE],
+    "deleted after a rollback": [
+        BACK_UP,
+        ROLL_BACK,
+        methodcaller("delete_or_recreate_claim", CLAIM, new_node=None),
+        methodcaller("empty_trash"),
+    ],
+    "backups lack a volume after its rollback": [
+        BACK_UP,
+        ROLL_BACK,
+        methodcaller("edit_schedule", "nas", Policy(1), is_confirmed=True),
+        LOSE_NODE,
+        BACK_UP,
+        BACK_UP,
+        FAIL_OVER,
+    ],
     "the API lacks the restored backup": [REPLICATE, BACK_UP, RESTORE_DATASTORE],
     "the API lacks an interrupted backup": [REPLICATE, methodcaller("back_up", "nas", True, {}, "before the API")],
     "an unknown replica": [REPLICATE, BACK_UP, REPLICATE, RESTORE_DATASTORE],

@@ -290,9 +290,8 @@ def failover(
 ) -> None:
     """Restart the applications of a lost NODE from the newest consistent replicas or backups.
 
-    After a rollback or restore, the backups of the data that it replaced are passed over.
     What they wrote since then stays on NODE. If that returns, it keeps those data in its trash until you purge them.
-    The repositories default to those of the schedules.
+    The repositories default to those of the schedules. Backups that a rollback or restore has rejected are passed over.
     Where the choice is doubtful, a volume stays until you pass --use.
     """
     access = named_repository(repository, password_file, schedule_name)

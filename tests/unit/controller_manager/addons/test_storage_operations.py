@@ -399,3 +399,40 @@ def test_an_upgrade_starts_no_backup_that_is_not_due() -> None:
     status = {"phase": "Succeeded", "nodes": SAVED["nodes"]}
     harness.put(api.BACKUPS, {"metadata": metadata, "spec": {}, "status": status})
     assert [harness.created(CLUSTER, after) for after in (999, 1000)] == [[], [DEFAULT]]
+
+
+RESTORED = records.Branch(afterBackup=2, backup="bbbb1")
+
+
+def test_the_record_follows_a_restore_on_the_volumes_own_node() -> None:
+    harness = Harness(OPTED_IN, replica=Replica("b", NOW))
+    harness.node("b", DiskReport(isLive=True, branch=RESTORED))
+    assert harness.record().branch is None
+    harness.node("a", DiskReport(isLive=True, branch=RESTORED))
+    assert (harness.record().branch, harness.record().replica) == (RESTORED, None)
+
+
+def test_the_report_of_an_earlier_generation_changes_no_branch() -> None:
+    harness = Harness(generation=1, branch=records.TRUNK)
+    harness.node("a", DiskReport(isLive=True, branch=RESTORED))
+    assert harness.record().branch == records.TRUNK
+
+
+@pytest.mark.parametrize(
+    ("record", "is_due"),
+    [
+        ({}, True),
+        ({"branch": records.TRUNK}, False),
+        ({"hold": Hold.CONFLICT}, False),
+        ({"backup": records.LastBackup(NOW, "consistent", sequence=3)}, False),
+    ],
+)
+def test_a_restored_volume_gets_one_extra_backup(record: Obj, is_due: bool) -> None:
+    harness = scheduled(intervalSeconds=86_400)
+    harness.finish(CLUSTER, 0, "Succeeded", **SAVED)
+    harness.volume("1", {}, **{"branch": RESTORED, "switchTime": NOW + 100} | record)
+    extra = [DEFAULT | {"nodes": ["a"]}] if is_due else []
+    assert [harness.created(CLUSTER, after) for after in (699, 700)] == [[], extra]
+    if is_due:
+        harness.finish(CLUSTER, 700, "Succeeded", **SAVED)
+        assert harness.created(CLUSTER, 5000) == []

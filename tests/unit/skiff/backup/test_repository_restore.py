@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from component_base import mount_table
 from contracts.backup_manifests import ManifestNode
-from contracts.volume_records import LIVE, Replica, VolumeRecord
+from contracts.volume_records import LIVE, Branch, Replica, VolumeRecord
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import (
@@ -472,3 +472,14 @@ def test_the_last_deletion_returns_from_the_trash_after_a_clock_step(node: FakeN
     node.store.delete("pvc-1", time.time())
     assert run(node, overwrite=False) == []
     assert node.read()[0] == "newest"
+
+
+@pytest.mark.parametrize("flags", [{}, {"namespace": "shop"}])
+def test_a_restore_on_the_node_itself_does_not_return_to_a_rejected_backup(node: FakeNode, flags: Any) -> None:
+    [good] = Backups([node.restic.access], print).list()
+    node.back_up()
+    assert run(node, snapshot=good.id, **flags) == []
+    assert VolumeCopies(node.store, "pvc-1").report().branch == Branch(afterBackup=2, backup=good.id)
+    node.write("newest")
+    assert run(node, **flags) == []
+    assert node.read()[0] == "saved"

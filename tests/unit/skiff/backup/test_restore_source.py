@@ -155,3 +155,16 @@ def test_the_backup_to_fall_back_on_is_whole_and_of_the_same_cluster(restoring: 
     assert restore_source.earlier_backup(context) == backups[2]
     assert restore_source.earlier_backup(context, "pvc-1") == backups[1]
     assert restore_source.earlier_backup(context, "pvc-2") is None
+
+
+def test_the_newest_backup_is_no_default_for_a_namespace_that_was_rolled_back_since(
+    restoring: ContextFactory, capsys: pytest.CaptureFixture[str]
+) -> None:
+    stored = manifest(1, saved_volume()), manifest(2, saved_volume()), manifest(3, saved_volume(), namespace="shop")
+    with pytest.raises(CommandError, match="a rollback of namespace shop began after"):
+        restore_source.select(restoring(*stored, namespace="shop"))
+    assert restore_source.select(restoring(*stored, namespace="wiki"))[0] == stored[1]
+    assert restore_source.select(restoring(*stored, namespace="shop", claim="pvc-1"))[0] == stored[1]
+    assert "rollback" not in capsys.readouterr().out
+    assert restore_source.select(restoring(*stored))[0] == stored[1]
+    assert "warning: a rollback of namespace shop" in capsys.readouterr().out

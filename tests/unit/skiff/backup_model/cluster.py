@@ -199,7 +199,7 @@ class SimulatedCluster(Cluster):
         [request] = spec.volumes
         name, data = request.name, self.data[request.name]
         node = spec.destination or (CONTROL_PLANE if data.node == self.lost_node else data.node)
-        result = await self._prepare(spec, node, backups)
+        result = replace(await self._prepare(spec, node, backups), repairId="")  # the owner releases a hold at once
         if request.snapshot:
             assert backups is not None
             data.live = self.extract(backups, request.snapshot, request.savedName)

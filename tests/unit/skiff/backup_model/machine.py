@@ -1,6 +1,7 @@
 """The events in the life of a cluster. After each, every restore and failover is planned, and judged by the model."""
 
 import asyncio
+import re
 import tempfile
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
@@ -70,7 +71,7 @@ class BackupMachine(RuleBasedStateMachine):
         #: By schedule, those of them whose replacement one of its backups has seen.
         self.noticed: dict[str, set[str]] = defaultdict(set)
         self.last_step = -DAY
-        self.has_forgeries = False
+        self.has_forgeries = self.has_losses = False
 
     def teardown(self) -> None:
         self.cleanup.close()
@@ -223,6 +224,7 @@ class BackupMachine(RuleBasedStateMachine):
             [self.stored_manifests(lost.repository)[lost.id]]
         )
         self.vanished.append(lost)
+        self.has_losses = True
         self.forget_replacements(lost)
         self.abandoned |= self.storage.ids() - self.foreign.union(*(backup.snapshots for backup in self.retained))
         # Whoever can delete there can also take the record of the retention away.
@@ -366,7 +368,10 @@ class BackupMachine(RuleBasedStateMachine):
         # A replica that a restored datastore does not know has only its date.
         recorded = {replica.name for volume in self.cluster.bound().values() if (replica := recorded_replica([volume]))}
         is_undated = self.last_step > 0 and any(c.kind == "replica" and c.name not in recorded for c in eligible)
-        assert is_unproven or is_undated or model.is_doubtful(eligible), (
+        # A restored datastore can name a removed backup, and the record of its removal can be in one that was lost.
+        vanished = set(re.findall(r"backup (\w+) of \S+ \([^)]*it has vanished", str(error)))
+        seems_lost = self.has_losses and bool(vanished - {backup.id for backup in self.missed()})
+        assert is_unproven or is_undated or seems_lost or model.is_doubtful(eligible), (
             f"refused a plain choice among {eligible}: {error}"
         )
 

@@ -469,7 +469,7 @@ class BackupMachine(RuleBasedStateMachine):
         self.run(plan.execute())
         assert self.cluster.data[plan.volume].live == wanted.content, f"restored other data than {wanted}"
         data = self.cluster.data[plan.volume]
-        # Whether a replica is the latest copy can be unknown. If skiff wrongly says so, it chooses a rejected one later.
+        # It can be unknown whether a replica is the latest copy. If skiff errs, it chooses a rejected one later.
         if data.generation != generation and not (wanted.kind == "replica" and data.branch == (branch or TRUNK)):
             self.cluster.history.origins[plan.volume] = wanted, self.time.advance()
         self.replaced.pop(plan.volume, None)

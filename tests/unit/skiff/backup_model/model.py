@@ -58,7 +58,7 @@ class History:
         return origin is not None and (origin.kind, origin.name, origin.volume) == ("backup", copy.name, copy.volume)
 
     def defaults(self, volume: str, copies: Sequence[Copy]) -> list[Copy]:
-        """Leaves out the saved states, and the volume's backups from before its last restore, except the restored one."""
+        """Leaves out saved states, and the volume's backups from before its last restore, except the restored one."""
         since = self.origins.get(volume, (None, 0))[1]
         return [
             copy

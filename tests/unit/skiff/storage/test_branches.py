@@ -1,6 +1,6 @@
 """After a restore or rollback, no command falls back on a backup of the data that it has replaced.
 
-The backup model checks the same with random histories. These tests have real transfers and disks, and groups of volumes.
+The backup model checks the same with random histories. These tests have real transfers, and groups of volumes.
 """
 
 from typing import Any

@@ -277,9 +277,10 @@ def _default_on_branch(histories: _Histories, known: _Branches, goal: Goal) -> C
     own = histories.get(known.volumes, ())
     on_branch = _newest_first([copy for copy in own if not copy.is_off_branch])
     origins = [copy for history in histories.values() for copy in history if known.began_with(copy)]
-    if goal == Goal.CONTINUE and not on_branch and origins:  # it was restored from an earlier volume of the PVC
+    usable = [copy for copy in on_branch if goal != Goal.OVERWRITE or copy.kind == Kind.BACKUP]
+    if goal == Goal.CONTINUE and not usable and origins:  # it was restored from an earlier volume of the PVC
         chosen = _best(origins)
-    elif any(copy.is_off_branch for copy in own) and not any(goal != Goal.OVERWRITE or c.entries for c in on_branch):
+    elif not usable and any(copy.is_off_branch for copy in own):
         raise DoubtfulChoiceError("none of its backups is known to be of its present data", _options(histories))
     else:
         chosen = _default({**histories, known.volumes: on_branch} if own else histories, known.volumes, goal)

@@ -164,9 +164,9 @@ class Preparation:
         await copy.finish_stopped()
         copy.check_complete()
         await copy.update_images()
-        results = zip(await self._seal(copy), self._volumes, strict=True)
         return [
-            replace(r, repairId=volume.record.repair_id, branch=volume.record.current_branch) for r, volume in results
+            replace(result, repairId=volume.record.repair_id, branch=volume.record.current_branch)
+            for result, volume in zip(await self._seal(copy), self._volumes, strict=True)
         ]
 
     async def _check_movable(self, destination: str) -> None:
@@ -351,11 +351,7 @@ class Preparation:
             if (result.node, latest) == (volume.node, record.generation):
                 return report.branch or record.current_branch
             return report.branch or Branch(generation=latest)  # the record is from a restored datastore
-        if (
-            latest == record.generation
-            and record.copy_hold != Hold.CONFLICT
-            and self._is_latest_replica(volume, result)
-        ):
+        if latest == record.generation and self._is_latest_replica(volume, result):
             return record.current_branch
         return Branch(generation=result.generation, afterBackup=self._last_sequence(volume))
 
@@ -364,9 +360,10 @@ class Preparation:
         record, copies = volume.record, Copy.parse_all([result.copy])
         if not copies or record.replica is None or record.replica.node != result.node:
             return False
-        if (copies[0].kind, copies[0].generation) != (REPLICA, record.generation) or copies[
-            0
-        ].time < record.replica.time:
+        [copy] = copies
+        if (copy.kind, copy.generation) != (REPLICA, record.generation) or copy.time < record.replica.time:
+            return False
+        if record.copy_hold == Hold.CONFLICT:  # it may be from before a restore on the volume's node
             return False
         sequences = [record.backup.sequence] if record.backup else []
         for backup in self._seen_backups():
@@ -419,9 +416,8 @@ class Preparation:
             self._kept[name] = copy, list(saved.excluded)
         result = self._result(volume, destination.node, str(copy))
         branch = branches.from_backup(backup, saved_name, name, result.generation, self._last_sequence(volume))
-        return replace(
-            result, mark=str(saved), problem=problem, repairId=new_repair_id(saved.consistency), branch=branch
-        )
+        result = replace(result, mark=str(saved), problem=problem, branch=branch)
+        return replace(result, repairId=new_repair_id(saved.consistency))
 
     async def _has_excluded_data(self, volume: Volume, saved: VolumeBackup, destination: str) -> bool:
         """Returns whether the volume's node has what a backup has excluded. Fails if the restore would lose that."""

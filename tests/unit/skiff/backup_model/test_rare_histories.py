@@ -6,11 +6,13 @@ from operator import methodcaller
 
 import pytest
 
+from skiff.backup import retention
 from skiff.backup.namespace_restore_plan import ROLLBACK_QUOTA
 from skiff.backup.rollback_progress import PROGRESS
 from tests.unit.skiff.backup_model import commands
 from tests.unit.skiff.backup_model.machine import CLAIMS, BackupMachine
 from tests.unit.skiff.backup_model.model import DAY, Policy
+from tests.unit.skiff.backup_model.test_backup_model import take_a_tree_for_a_line
 
 CLAIM = CLAIMS[0]
 BACK_UP = methodcaller("back_up", "nas", True, {})
@@ -79,6 +81,18 @@ def test_history_agrees_with_the_model(events: Sequence[methodcaller]) -> None:
             machine.agrees_with_the_model()
     finally:
         machine.teardown()
+
+
+def test_the_model_notices_a_failover_to_a_rejected_backup(monkeypatch: pytest.MonkeyPatch) -> None:
+    take_a_tree_for_a_line(monkeypatch)
+    with pytest.raises(AssertionError, match=r"^chose a rejected copy"):
+        test_history_agrees_with_the_model(HISTORIES["a node is lost after a rollback"])
+
+
+def test_the_model_notices_the_expiry_of_the_backup_of_a_rollback(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(retention, "_best_on_branch", lambda *_: "")
+    with pytest.raises(AssertionError, match=r"^removed what the last good copy since a restore keeps"):
+        test_history_agrees_with_the_model(HISTORIES["backups lack a volume after its rollback"])
 
 
 def test_the_backup_of_an_unfinished_rollback_expires_only_afterwards() -> None:

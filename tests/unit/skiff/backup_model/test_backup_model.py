@@ -70,6 +70,9 @@ def ignore_the_earlier_volumes_of_a_claim(patches: pytest.MonkeyPatch) -> None:
 def take_a_tree_for_a_line(patches: pytest.MonkeyPatch) -> None:
     choose = copy_choice.choose
     patches.setattr(copy_choice, "choose", lambda *arguments: choose(*arguments[:4]))
+    # It also causes needless questions and other lesser findings, which must not end the search.
+    for check in ("check_refusal", "judge"):
+        patches.setattr(BackupMachine, check, lambda *_: None)
 
 
 @pytest.mark.long
@@ -81,7 +84,7 @@ def take_a_tree_for_a_line(patches: pytest.MonkeyPatch) -> None:
         (ignore_backups_of_old_generations, "restored other data"),
         (order_backups_by_the_clock, "chose an older copy|refused a plain choice"),
         (ignore_the_earlier_volumes_of_a_claim, "guessed between volumes"),
-        (take_a_tree_for_a_line, "chose a rejected copy|chose .* which was not asked for|refused a plain choice"),
+        (take_a_tree_for_a_line, "chose a rejected copy"),
     ],
 )
 def test_a_planted_fault_is_found(monkeypatch: pytest.MonkeyPatch, plant: Any, finding: str) -> None:

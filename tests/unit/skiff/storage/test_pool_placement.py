@@ -111,7 +111,7 @@ def preparation(spec: TransferSpec, errors: dict[str, str]) -> Preparation:
 
     volume = sized("pvc-1", Replica("b", 100))
     operation = Mock(cluster=cluster_with(volume), object=VolumeTransfer(metadata=Meta(), spec=spec))
-    return Preparation(operation, [volume], Mock(set=AsyncMock(return_value=[])), Mock(get=agent), Mock())
+    return Preparation(operation, [volume], Mock(set=AsyncMock(return_value=[])), Mock(get=agent), None)
 
 
 @pytest.mark.parametrize(("errors", "expected"), [({}, "b"), ({"b": FULL}, "c")])

@@ -86,5 +86,3 @@ def test_delete_would_recognize_all_that_the_kubelet_has_written(cluster: Cluste
     layout = settings.Layout.of(cluster.directory)
     names = {final_name(entry.name) for entry in layout.kubelet_root.iterdir()}
     assert names - {*KUBELET_ENTRIES, "pki", layout.default_volumes.name} == set()
-
-

@@ -6,11 +6,8 @@ import json
 import os
 import shutil
 import signal
-import sys
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 from component_base.durability import final_name
 from skiff.node.config import settings

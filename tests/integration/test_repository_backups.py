@@ -13,6 +13,7 @@ import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -34,6 +35,7 @@ from skiff.backup.repository_check import CheckState, check_and_repair
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.node.phases import teardown
 from skiff.node.sandbox import volume_access
+from skiff.storage import repository_keys
 from tests.support.file_trees import describe
 from tests.support.restic_repository import create_repository, flip_bit
 from tests.unit.skiff.backup.local_cluster import LocalCluster
@@ -441,5 +443,7 @@ def test_storage_that_cannot_be_opened_is_reported_with_the_cause(node: Node, cr
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         access = RepositoryAccess(f"rest:http://127.0.0.1:{closed.getsockname()[1]}/", PASSWORD)
+        restic = Restic(access, None, print)
+        read = partial(repository_keys.read_or_create, restic, restic.snapshots, print) if create else restic.snapshots
         with pytest.raises(ResticError, match=r"failed: .*connection refused"):
-            Restic(access, None, print).snapshots(create)
+            read()

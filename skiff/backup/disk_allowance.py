@@ -48,7 +48,8 @@ class NodeDisks:
         watched = layout.state, layout.kubelet_root, layout.containerd_root
         # The kubelet explains what is wrong with its settings.
         with suppress(CommandError, OSError, ValueError):
-            return cls(watched, _configured_thresholds(settings.require(layout)))
+            node = settings.require(layout)
+            return cls(watched, _configured_thresholds(node)) if node.pods else cls()
         return cls(watched)
 
     def spare(self, directory: Path) -> Space:
@@ -60,8 +61,19 @@ class NodeDisks:
         if self._is_watched(directory, disk):
             size -= self._threshold("available", capacity)
             inodes -= self._threshold("inodesFree", disk.f_files)
-        # btrfs counts no inodes, and some network filesystems no blocks either.
-        return Space(size if disk.f_blocks else float("inf"), inodes if disk.f_files else float("inf"))
+        # btrfs counts no inodes, and some network filesystems no blocks either. CephFS has -1 free inodes.
+        counts_inodes = disk.f_files > 0 and disk.f_favail >= 0
+        return Space(size if disk.f_blocks else float("inf"), inodes if counts_inodes else float("inf"))
+
+    def describe_reserve(self, directory: Path) -> str:
+        """Says how much space is free, and what `spare` takes off that. Raises OSError."""
+        disk = os.statvfs(directory)
+        free, margin = disk.f_bavail * disk.f_frsize, _margin_bytes(disk)
+        text = f"{free / 1e9:.1f} GB are free, of which {margin / 1e9:.1f} GB are kept as a margin"
+        if self._is_watched(directory, disk):
+            threshold = self._threshold("available", disk.f_blocks * disk.f_frsize)
+            text += f", and the kubelet evicts pods below {threshold / 1e9:.1f} GB"
+        return text
 
     def repack_bytes(self, directory: Path) -> int:
         """Returns how much a prune may copy. It may use half of the margin, since it frees space. Raises OSError."""
@@ -143,6 +155,8 @@ class UploadAllowance:
         text = f"the disk of {self._directory} has no more {resource} to spare"
         if self._is_worker:
             text += f" for this node, which has added {self._recent.size / 1e6:.0f} MB there within a week"
+        if resource == "space":
+            text += f" ({self._disks.describe_reserve(self._directory)})"
         return f"{text}; make room, or see Limits for a worker in docs/backup-reference.md"
 
 

@@ -30,6 +30,7 @@ from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.backup import inventory, rollback_progress
 from skiff.backup.copy_choice import MIN_ID_LENGTH
 from skiff.backup.namespace_restore_plan import ROLLBACK_QUOTA
+from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
@@ -65,6 +66,15 @@ class Reader:
         if self.is_abbreviated and len(self.backup) >= MIN_ID_LENGTH:
             return manifest.id.startswith(self.backup)
         return manifest.id == self.backup
+
+    def is_reading(self, location: str, backups: Sequence[Manifest]) -> bool:
+        """Returns whether it may be reading the repository that has these backups, perhaps through another path."""
+        is_here = not self.repository or _is_same_repository(location, self.repository)
+        return self.is_active and (is_here or any(map(self.needs, backups)))
+
+
+def _is_same_repository(location: str, other: str) -> bool:
+    return RepositoryAccess(location, "").is_at(other)
 
 
 def describe(backups: Sequence[Manifest], readers: Sequence[Reader]) -> list[str]:
@@ -223,7 +233,8 @@ class Registration:
 
     def _is_removal_running(self, location: str) -> bool:
         for lease in call_api(self._layout, partial(_leases, prefix=REMOVER)):
-            if field(lease, "metadata.annotations", {}).get(REPOSITORY) == location and _age(lease) < STALE_SECONDS:
+            other = field(lease, "metadata.annotations", {}).get(REPOSITORY)
+            if other and _age(lease) < STALE_SECONDS and _is_same_repository(location, other):
                 return True
         return False
 

@@ -361,8 +361,7 @@ class RepositoryWriter:
         """A prune also moves the data of the remaining backups, which a running restic would then not find."""
         current = self.repository.catalog
         for reader in found:
-            is_here = reader.repository in ("", current.location) or any(map(reader.needs, current.manifests()))
-            if reader.is_active and is_here:
+            if reader.is_reading(current.location, current.manifests()):
                 self._report(f"no space is freed until the next expiry or deletion, since {reader.title} is reading")
                 return False
         return True

@@ -243,9 +243,8 @@ class Restic:
         try:
             return run(timeout=CONNECT_SECONDS)
         except _TimeoutError:
-            if self.cache and not (
-                self._cache_allowance and self._cache_allowance.is_exceeded
-            ):  # the next attempt continues
+            is_given_up = self._cache_allowance and self._cache_allowance.is_exceeded
+            if self.cache and not is_given_up:  # the next attempt continues
                 raise
         self._run("cat", "config", "--no-lock", timeout=CONNECT_SECONDS / 6)
         return run(timeout=LIST_SECONDS)

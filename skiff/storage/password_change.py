@@ -3,7 +3,7 @@
 1. The control-plane nodes record the passwords involved, so that any of them can continue after an interruption.
 2. Each repository gets a key for the new password.
 3. The schedules switch to it.
-4. Once every control-plane node has it, and no backup uses another one, the keys of the replaced passwords are removed.
+4. Once every control-plane node has it, and no backup or reader may use another one, the replaced keys are removed.
 
 After each step, the password that a node uses opens all that it opened before. Each step can be repeated.
 Everything raises CommandError, OSError, StatusError or TransportError.
@@ -18,9 +18,10 @@ import msgspec
 from msgspec.structs import replace
 
 from contracts import storage_operations as api
+from contracts.backup_manifests import Manifest
 from contracts.incarnation import RESUME_COMMAND
 from contracts.storage_operations import ClusterBackup, ClusterBackupSchedule
-from skiff.backup import credentials, repository_check, worker_passwords
+from skiff.backup import credentials, readers, repository_check, worker_passwords
 from skiff.backup.credentials import StoredSchedule
 from skiff.backup.repository import Repository, prune_lock
 from skiff.backup.restic import RepositoryAccess, ResticError
@@ -31,9 +32,10 @@ from skiff.storage.cluster import Cluster
 from skiff.storage.relay import backends
 from skiff.storage.repository_keys import RepositoryKeys
 
-#: How long the removal of keys waits for backups that have begun with the old password.
+#: How long the removal of keys waits for backups and readers that may have begun with the old password.
 MAX_WAIT_SECONDS = 600.0
 POLL_SECONDS = 2.0
+_STILL_READING = "{} is still reading a backup; `skiff backup list` shows how to end that"
 
 
 @dataclass(frozen=True)
@@ -67,6 +69,8 @@ class PasswordChange:
         self._keys: dict[str, RepositoryKeys] = {}
         #: The key of the new password in the main repository. Unlike a hash of that password, it is no secret.
         self._key_id = ""
+        #: The backups in the main repository, by which its readers are recognized.
+        self._backups: Sequence[Manifest] = ()
 
     async def run(self) -> list[str]:
         """Returns why the old password may still open a repository; nothing if the change is complete."""
@@ -76,7 +80,7 @@ class PasswordChange:
         if problems := await hold(self._switch):
             return problems
         # Without the Lease, for which those backups may be waiting.
-        if problems := await self._wait_for_backups():
+        if problems := await self._wait_for_users():
             return problems
         return await hold(self._finish)
 
@@ -157,6 +161,7 @@ class PasswordChange:
     def _find_workers(self, password: str, current: Sequence[str]) -> list[str]:
         report = self._cluster.report
         backups = Repository(replace(self._access, password=password), report, self._cluster.layout).read()
+        self._backups = backups
         if not self._key_id:  # only the first time
             if any(backup.clusterId != self._writer.cluster_id for backup in backups):
                 report(f"warning: {self._access} also has backups of another cluster, which will need the new password")
@@ -242,21 +247,36 @@ class PasswordChange:
                 running[backup.metadata.uid] = backup.metadata.name
         return running
 
-    async def _wait_for_backups(self) -> list[str]:
-        """Waits for those that are running now, since they have read the old password. Returns those that still run."""
-        clock, earlier = self._cluster.clock, await self._running_backups()
-        deadline = clock.monotonic() + MAX_WAIT_SECONDS
-        if earlier:
-            self._cluster.report(f"waiting for backup {', '.join(earlier.values())}, which may use the old password")
-        while earlier and clock.monotonic() < deadline:
-            await clock.sleep(POLL_SECONDS)
+    def _reading(self, found: Sequence[readers.Reader]) -> list[str]:
+        """Returns the titles of those that may be reading the repository, which they open again for each volume."""
+        return sorted({reader.title for reader in found if reader.is_reading(str(self._access), self._backups)})
+
+    async def _wait_for_users(self) -> list[str]:
+        """Waits for the backups that are running now, and for all readers. Returns those that have not ended.
+
+        A reader may have listed the backups with the old password long before it registers.
+        """
+        cluster, earlier = self._cluster, await self._running_backups()
+        deadline, reported = cluster.clock.monotonic() + MAX_WAIT_SECONDS, set[str]()
+        while True:
+            found = await cluster.retry(partial(readers.find_all, cluster.client))
+            users = [*(f"backup {name}" for name in earlier.values()), *self._reading(found)]
+            if not users or cluster.clock.monotonic() >= deadline:
+                break
+            if not reported.issuperset(users):
+                reported.update(users)
+                cluster.report(f"waiting for {', '.join(users)}, which may use the old password")
+            await cluster.clock.sleep(POLL_SECONDS)
             earlier = {uid: name for uid, name in (await self._running_backups()).items() if uid in earlier}
-        return [f"backup {name} is still running; see `kubectl get clusterbackups`" for name in earlier.values()]
+        problems = [f"backup {name} is still running; see `kubectl get clusterbackups`" for name in earlier.values()]
+        return [*problems, *map(_STILL_READING.format, self._reading(found))]
 
     def _remove_keys(self, targets: Sequence[_Target]) -> list[str]:
-        problems, report = [], self._cluster.report
-        # A restore that is running here opens the repository again for each volume.
-        with prune_lock(self._cluster.layout, report, is_reader=False):
+        layout, report = self._cluster.layout, self._cluster.report
+        # In the same order as for a removal of backups. A reader that begins now waits, and then tries its password.
+        with prune_lock(layout, report, is_reader=False), readers.announce_removal(layout, str(self._access)) as found:
+            if problems := [*map(_STILL_READING.format, self._reading(found))]:
+                return problems
             for target in targets:
                 try:
                     remaining = target.keys.remove(target.replaced, target.password)

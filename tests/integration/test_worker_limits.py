@@ -26,6 +26,7 @@ from skiff.backup import rehearsal, worker_passwords
 from skiff.backup.catalog import IMAGES, NodeBackup, VolumeBackup
 from skiff.backup.repository import Backups, Repository
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.backup.restic_keys import KeyCommands
 from skiff.backup.saved_files import SavedFiles
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
@@ -292,7 +293,8 @@ def test_only_the_readers_of_another_workers_repository_have_a_memory_limit(
 ) -> None:
     stand_in_for_restic(monkeypatch, "ulimit -d; cat /proc/self/oom_score_adj")
     half = max(1 << 30, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2)
-    assert site.repository.restic("w").key().split() == [b"%d" % (half // 1024), b"1000"]
+    for restic in (site.repository.restic("w"), KeyCommands(site.repository.restic("w"), "another password", print)):
+        assert restic.key().split() == [b"%d" % (half // 1024), b"1000"]
     for restic in (site.repository.restic(), Restic(site.repository.access("w"), None, print, is_own=True)):
         assert restic.key().split()[0] == b"unlimited"
 

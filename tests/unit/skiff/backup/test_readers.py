@@ -214,8 +214,9 @@ def test_a_killed_or_unrelated_removal_delays_no_reader(site: Site, age: float, 
     backups.access(site.first, "a")
 
 
-def test_a_cancelled_reader_stops_waiting(site: Site) -> None:
-    site.add_lease(readers.REMOVER, 0)
+@pytest.mark.parametrize("location", ["rest:repository", "rest:repository/"])
+def test_a_reader_waits_for_a_removal_under_any_spelling_until_it_is_cancelled(site: Site, location: str) -> None:
+    site.add_lease(readers.REMOVER, 0, **{readers.REPOSITORY: location})
     backups = site.open()
     (thread := threading.Thread(target=backups.register, args=[site.first], daemon=True)).start()
     eventually(lambda: site.reports, "it waits")
@@ -269,7 +270,8 @@ def test_a_backup_can_be_read_without_the_api(site: Site, monkeypatch: pytest.Mo
 )
 def test_each_command_is_registered_while_it_reads(site: Site, monkeypatch: pytest.MonkeyPatch, command: str) -> None:
     def read_objects(*_: object) -> list[SavedObject]:
-        return [SavedObject("namespaces", {"metadata": {"name": "shop"}}), SavedObject(VOLUMES, site.volumes[0])]
+        namespace = {"apiVersion": "v1", "metadata": {"name": "shop"}}
+        return [SavedObject("namespaces", namespace), SavedObject(VOLUMES, site.volumes[0])]
 
     def note_registered() -> None:
         seen.append([lease["metadata"]["annotations"][readers.BACKUP] for lease in site.leases])

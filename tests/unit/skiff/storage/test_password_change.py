@@ -7,6 +7,7 @@ tests/integration/test_backup_password.py has the real restic.
 import hashlib
 import itertools
 import os
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from pathlib import Path
@@ -17,9 +18,9 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from apimachinery import Obj
+from apimachinery import Obj, timestamps
 from contracts import storage_operations as api
-from skiff.backup import credentials, repository, worker_passwords
+from skiff.backup import credentials, readers, repository, worker_passwords
 from skiff.backup.restic import RepositoryAccess, ResticError
 from skiff.errors import CommandError
 from skiff.node.config import settings
@@ -186,6 +187,13 @@ class Site(FakeNode):
 
     def disconnect(self, node: str) -> None:
         self.overrides[node, NodeBackups.identify] = AsyncMock(side_effect=CommandError(f"node {node} is down"))
+
+    def add_reader(self, location: str = MAIN, age: float = 0, backup: str = "other") -> Obj:
+        """Adds the Lease of a restore on another node."""
+        annotations = {readers.BACKUP: backup, readers.REPOSITORY: location}
+        spec = {"holderIdentity": "a restore", "renewTime": timestamps.format_micro(time.time() - age)}
+        metadata = {"name": f"{readers.READER}1", "annotations": annotations}
+        return self.api.add(readers.LEASES, {"metadata": metadata, "spec": spec})
 
     def assert_only(self, password: str) -> None:
         assert self.opened_by(password) == EVERYTHING
@@ -355,6 +363,43 @@ def test_a_running_backup_keeps_the_old_password_and_its_new_repository_gets_the
     assert (site.opened_by(OLD), site.opened_by(NEW)) == ([], [*EVERYTHING, "late"])
 
 
+@pytest.mark.parametrize("location", [MAIN, f"{MAIN}/", "/another/mount"])
+def test_a_reader_on_another_node_keeps_the_old_password_until_it_ends(
+    site: Site, monkeypatch: pytest.MonkeyPatch, location: str
+) -> None:
+    assert site.back_up() == []
+    lease = site.add_reader(location, backup="other" if MAIN in location else site.backups[0].id)
+    with monkeypatch.context() as impatient:
+        impatient.setattr(password_change, "MAX_WAIT_SECONDS", 0)
+        assert "a restore is still reading" in site.change(NEW, 3)
+
+    def end_reader(text: str) -> None:
+        if text.startswith("waiting for a restore"):
+            assert site.opened_by(OLD) == EVERYTHING
+            site.api.objects["leases"].remove(lease)
+
+    monkeypatch.setattr("skiff.commands.backup_password.ProgressPrinter", lambda _: Mock(report=end_reader))
+    site.change(NEW)
+    site.assert_only(NEW)
+
+
+def test_a_reader_that_begins_after_the_wait_is_seen(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def begin_to_read(_: object) -> list[str]:
+        site.add_reader()
+        return []
+
+    monkeypatch.setattr(password_change.PasswordChange, "_wait_for_users", begin_to_read)
+    assert "a restore is still reading" in site.change(NEW, 3)
+    assert site.opened_by(OLD) == EVERYTHING
+
+
+@pytest.mark.parametrize(("location", "age"), [(MAIN, readers.STALE_SECONDS), ("/offsite", 0)])
+def test_a_killed_or_unrelated_reader_delays_nothing(site: Site, location: str, age: float) -> None:
+    site.add_reader(location, age)
+    assert "waiting" not in site.change(NEW)
+    site.assert_only(NEW)
+
+
 def test_no_key_is_removed_after_another_node_has_changed_the_schedule(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -362,7 +407,7 @@ def test_no_key_is_removed_after_another_node_has_changed_the_schedule(
         site.schedule["spec"]["credentialsRevision"] += 1
         return []
 
-    monkeypatch.setattr(password_change.PasswordChange, "_wait_for_backups", interfere)
+    monkeypatch.setattr(password_change.PasswordChange, "_wait_for_users", interfere)
     assert "changed meanwhile" in site.change(NEW, 3)
     assert site.opened_by(OLD) == EVERYTHING
 

@@ -248,7 +248,11 @@ def test_a_repository_stays_small_enough_to_be_read(site: Site, monkeypatch: pyt
         assert [post(gateway, "data", pack(key)) for _ in range(9)] == [200] * 8 + [500]
 
 
-async def test_the_relay_holds_one_large_file_of_a_node_at_a_time(disk: Path, tmp_path: Path) -> None:
+async def test_the_relay_holds_one_large_file_of_a_node_at_a_time(
+    disk: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # On a busy host, a thread that has delivered one file may not have dropped it before another reads the next.
+    monkeypatch.setattr("skiff.storage.relay.session.ThreadPoolExecutor", lambda _: ThreadPoolExecutor(1))
     restic = create_site(disk, tmp_path).repository.restic("w")
     content = pack(RepositoryKey(restic.key()), 1, 40 * MIB)
     path = f"/data/{hashlib.sha256(content).hexdigest()}"

@@ -156,7 +156,8 @@ class Site(FakeNode):
     def step(self) -> None:
         self.steps_left -= 1
         if not self.steps_left:
-            self.api.objects["leases"].clear()  # as if it had expired
+            leases = self.api.objects["leases"]  # as if that of the repository had expired
+            leases[:] = [lease for lease in leases if lease["metadata"]["name"].startswith(readers.REMOVER)]
             raise Killed
 
     def storage(self, worker: str = "") -> Storage:

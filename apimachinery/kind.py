@@ -143,6 +143,8 @@ class Kind:
     read_decorator: tuple[bytes, Callable[[Obj], Obj]] | None = None
     #: The metadata for PartialObjectMetadata responses.
     partial_metadata: Callable[[Obj], Obj] | None = None
+    #: Whether a large object consists mostly of bytes that are compressed or random, such as a Helm release.
+    has_opaque_data: bool = False
 
     #: The columns of its table; `kinds/table.py` says how a line is read.
     columns: tuple[str, ...] | None = None

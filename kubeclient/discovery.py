@@ -2,10 +2,12 @@
 
 import asyncio
 import json
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from apimachinery.errors import StatusError
+from component_base.lazy_httpx import httpx
 from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
 
@@ -137,3 +139,22 @@ class DiscoveryCache:
         if (group, kind) not in self._by_group_kind:
             raise LookupError(f'no matches for kind "{kind}" in group "{group}"')
         return self._by_group_kind[group, kind]
+
+
+async def is_resource_disabled(get_bytes: Callable[[str, Mapping[str, str], str], Awaitable[bytes]], path: str) -> bool:
+    """Returns whether discovery works and lacks a collection, as after `--runtime-config=autoscaling/v2=false`.
+
+    A 404 for `path` alone may come from a proxy on the way, or from a server that still starts.
+    """
+    segments = path.split("/")  # "", apis, GROUP, VERSION, …, PLURAL
+    if segments[1] != "apis":
+        return False
+    group_version = "/".join(segments[2:4])
+    try:
+        groups = json.loads(await get_bytes("/apis", {}, "application/json"))["groups"]
+        if all(entry["groupVersion"] != group_version for group in groups for entry in group["versions"]):
+            return True
+        resources = json.loads(await get_bytes(f"/apis/{group_version}", {}, "application/json"))["resources"]
+        return all(entry["name"] != segments[-1] for entry in resources)
+    except (StatusError, httpx.HTTPError, OSError, ValueError, LookupError):
+        return False

@@ -25,6 +25,7 @@ from component_base.error_isolation import ErrorIsolator
 from component_base.lazy_httpx import httpx
 from component_base.rng import Rng, system_rng
 from component_base.tasks import spawn, wait_at_most
+from kubeclient.discovery import is_resource_disabled
 from kubeclient.events import EventRecorder, build_object_reference
 from kubeclient.rest import WATCH_SECONDS, WatchEvent, error_from_response
 from kubeclient.views import BriefMeta
@@ -345,35 +346,11 @@ class Informer(Generic[V]):
 
     async def _sync_as_unserved(self) -> bool:
         """Handles a 404 response, and returns whether the resource is known not to be served."""
-        if not self.synced.is_set() and await self._is_resource_disabled():
+        if not self.synced.is_set() and await is_resource_disabled(self._client.get_bytes, self.path):
             log.info("the apiserver does not serve %s, so there are no such objects here", self.path)
             self.is_served = False
             self.synced.set()
         return not self.is_served
-
-    async def _is_resource_disabled(self) -> bool:
-        """Whether discovery works and does not name the kind, as after `--runtime-config=autoscaling/v2=false`.
-
-        A 404 alone may come from a proxy on the way, or from a server that still starts.
-        """
-        segments = self.path.split("/")  # "", apis, GROUP, VERSION, …, PLURAL
-        if segments[1] != "apis":
-            return False
-        group_version_path = "/".join(segments[:4])
-        try:
-            groups = msgspec.json.decode(await self._client.get_bytes("/apis", {}, "application/json"))["groups"]
-            if all(
-                f"/apis/{entry['groupVersion']}" != group_version_path
-                for group in groups
-                for entry in group["versions"]
-            ):
-                return True
-            kinds = msgspec.json.decode(await self._client.get_bytes(group_version_path, {}, "application/json"))[
-                "resources"
-            ]
-            return all(entry["name"] != segments[-1] for entry in kinds)
-        except (StatusError, httpx.HTTPError, OSError, msgspec.DecodeError, LookupError):
-            return False
 
     async def _relist(self, check_only: bool) -> None:
         """Replaces the cache with a fresh list.

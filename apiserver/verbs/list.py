@@ -11,8 +11,8 @@ from apiserver.storage.listing import ListPage, ListQuery, parse_continue_token
 from apiserver.verbs.handler_context import HandlerContext, compile_selectors
 from apiserver.verbs.render import STORED_BATCH_BYTES, batch_by_size
 
-#: The mean size of the JSON of large Secrets.
-LARGE_SECRET_BYTES = 4096
+#: The mean size of the JSON from which objects consist mostly of their opaque data.
+BULK_OBJECT_BYTES = 4096
 
 
 async def list_objects(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
@@ -32,7 +32,7 @@ async def send_page(context: HandlerContext, exchange: HttpExchange, info: Resou
         and info.custom is None
         and protobuf.supports_kind(info.group, info.version, info.kind)
     )
-    is_bulk = _has_large_secrets(info, page)
+    is_bulk = _is_bulk_data(info, page)
     is_repeated = is_cacheable and not is_bulk and context.protobuf_cache.admit(info.api_version, page.entries)
     gains_by_protobuf = is_repeated or (is_cacheable and is_bulk)
     if exchange.representation.media_type != PROTOBUF and not gains_by_protobuf:
@@ -46,15 +46,15 @@ async def send_page(context: HandlerContext, exchange: HttpExchange, info: Resou
     await exchange.respond_chunks(200, chunks, sum(map(len, parts)), PROTOBUF, compress=not is_bulk)
 
 
-def _has_large_secrets(info: ResourceInfo, page: ListPage) -> bool:
-    """Returns whether a list has Secrets that consist mostly of their data, as Helm's releases do.
+def _is_bulk_data(info: ResourceInfo, page: ListPage) -> bool:
+    """Returns whether a list consists mostly of opaque data, as the Secrets with Helm's releases do.
 
     Encoding their few fields as protobuf costs less than it saves a single client, which would decode the base64.
     Such data are compressed or random already, so gzip would take most of the time and save at most a quarter.
     """
-    if info.plural != "secrets" or info.group or not page.entries:
+    if not info.strategy.has_opaque_data or not page.entries:
         return False
-    return sum(len(entry.payload) for entry in page.entries) >= LARGE_SECRET_BYTES * len(page.entries)
+    return sum(len(entry.payload) for entry in page.entries) >= BULK_OBJECT_BYTES * len(page.entries)
 
 
 async def read_page(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> ListPage:

@@ -124,6 +124,7 @@ class _SecretView(Struct, gc=False):
 SECRET = Kind(
     "v1 secrets Secret n all",
     defaults=merge_string_data,
+    has_opaque_data=True,
     rules=ValidationRules(
         create=validate_secret,
         update=lambda new, old: [

@@ -82,7 +82,8 @@ class ImageInfo:
         """Returns whether one of `names` came from a registry, and not from a build, an archive or another node."""
         if self.loaded_at.get(name):
             return False
-        return name not in self.tags or not self.is_loaded_as(parse_reference(name))
+        repository = name.rpartition(":")[0]  # ctr also stores names that are no valid references
+        return name not in self.tags or any(digest.startswith(f"{repository}@") for digest in self.digests)
 
     def is_loaded_as(self, name: ImageReference) -> bool:
         """Returns whether this image was built or loaded locally under the tag `name`, rather than pulled from a

@@ -28,7 +28,7 @@ class BlobDescriptor(Struct):
     size: Annotated[int, Meta(ge=0, le=MAX_BLOB_BYTES)]
     #: Where to download a layer that the registry does not distribute.
     urls: list[str] | None = None
-    mediaType: str = ""
+    mediaType: Annotated[str, Meta(max_length=255)] = ""  # RFC 6838, 4.2
 
 
 class ConfigDescriptor(BlobDescriptor):

@@ -86,8 +86,9 @@ class DirectoryFiles:
         return (self._directory / name).is_file()
 
     def open(self, name: str) -> BinaryIO:
-        path = (self._directory / name).resolve()
-        if not path.is_relative_to(self._directory) or not path.is_file():
+        path = self._directory / name
+        # The kernel goes first: at a loop of links, `resolve` raises RuntimeError or leaves the rest unresolved.
+        if not path.is_file() or not path.resolve(strict=True).is_relative_to(self._directory):
             raise _missing_file_error(name)
         return path.open("rb")
 

@@ -22,8 +22,8 @@ from cri_shim.images.image_documents import ImageConfig, ImageManifest, decode_u
 
 CHUNK_BYTES = 1 << 20
 GZIP_MAGIC = b"\x1f\x8b"
-#: pzstd begins its files with the second, a skippable frame.
-ZSTD_MAGICS = b"\x28\xb5\x2f\xfd", b"\x50\x2a\x4d\x18"
+#: A stream can also begin with one of 16 kinds of skippable frames, as those of pzstd do (RFC 8878, 3.1.2).
+ZSTD_MAGICS = b"\x28\xb5\x2f\xfd", *(bytes([0x50 + kind]) + b"\x2a\x4d\x18" for kind in range(16))
 #: A limit on the compression ratio applies only beyond this size.
 SMALL_LAYER_BYTES = 64 << 20
 _DOCKER_TYPES = "application/vnd.docker.image.rootfs.diff.tar", "application/vnd.docker.image.rootfs.foreign.diff.tar"

@@ -6,13 +6,14 @@ import shutil
 import tempfile
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, suppress
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 
 import msgspec
 
 from apimachinery import Obj
+from component_base.clock import SystemClock
 from component_base.durability import write_private
 from component_base.logs import escape_control_chars
 from component_base.rpc import RpcError
@@ -25,15 +26,19 @@ from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
 from cri_shim.images.layer_digests import DamagedBlobError, Layer, image_layers, matches_diff_id
-from skiff.backup import file_move_journal, pipes
+from skiff.backup import file_move_journal, pipes, read_limits
 from skiff.backup.catalog import IMAGES
 from skiff.backup.restic import Restic
+from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.sandbox import volume_access
 
 _NAME = "io.containerd.image.name"
 #: A worker's layers can be forged to waste time. gzip cannot exceed this ratio, and zstd does so only with zeros.
 MAX_COMPRESSION_RATIO = 1100
+#: One node's messages must leave room in the status of a verification for those of the others.
+MAX_PROBLEMS = 20
+MAX_PROBLEM_LENGTH = 800
 
 #: Opens a file of an OCI layout by its relative path.
 Opener = Callable[[str], AbstractContextManager[IO[bytes]]]
@@ -46,6 +51,20 @@ class _IndexEntry(msgspec.Struct):
 
 class _Index(msgspec.Struct):
     manifests: list[_IndexEntry]
+
+
+class _TimedReader:
+    """Reads a file, and raises CommandError once `seconds` have passed since the monotonic time `started`."""
+
+    def __init__(self, file: IO[bytes], started: float, seconds: float) -> None:
+        self._file = file
+        self._started = started
+        self._seconds = seconds
+
+    def read(self, size: int) -> bytes:
+        if SystemClock().monotonic() - self._started >= self._seconds:
+            raise CommandError(f"the verification takes more than {self._seconds:g} seconds")
+        return self._file.read(size)
 
 
 async def local_images(layout: Layout) -> tuple[list[Obj], list[str]]:
@@ -131,17 +150,19 @@ def open_saved(restic: Restic, snapshot: str, name: str) -> AbstractContextManag
     return pipes.output_of(dump)
 
 
-def verify(open_file: Opener) -> list[str]:
-    """Compares the images of a saved OCI layout with their digests and diff IDs. Returns a message for each bad one.
+def verify(open_file: Opener, seconds: float) -> list[str]:
+    """Compares the images of a saved OCI layout with their digests and diff IDs. Returns messages for the bad ones.
 
-    Nothing is unpacked, since a worker may have written them. Raises the errors of `open_file`, except for a blob.
+    Nothing is unpacked, since a worker may have written them. Raises CommandError after `seconds`, and the errors of
+    `open_file`, except for a blob.
     """
-    start = partial(volume_access.start, confinement=volume_access.Confinement())
-    matches: dict[Layer, bool] = {}
+    confinement = volume_access.Confinement(max_memory_bytes=read_limits.process_bytes())
+    start = partial(volume_access.start, confinement=confinement)
+    timed = partial(_TimedReader, started=SystemClock().monotonic(), seconds=seconds)
 
     def read(name: str) -> bytes:
         with open_file(name) as file:
-            return file.read(MAX_DOCUMENT_BYTES + 1)
+            return timed(file).read(MAX_DOCUMENT_BYTES + 1)
 
     def read_blob(digest: str) -> bytes:
         data = read(blob_path(digest))
@@ -149,15 +170,18 @@ def verify(open_file: Opener) -> list[str]:
             raise ValueError(f"{digest} does not match its digest")
         return data
 
+    @lru_cache(maxsize=10_000)  # only layers that match are kept, so their diff IDs are short
+    def check_layer(layer: Layer) -> None:
+        with open_file(blob_path(layer.digest)) as blob:
+            is_match = matches_diff_id(layer, cast(IO[bytes], timed(blob)), start, MAX_COMPRESSION_RATIO)
+        if not is_match:
+            raise ValueError(layer.mismatch)
+
     def check(entry: _IndexEntry) -> None:
         manifest = read_blob(entry.digest)
         config = decode_untrusted_json(manifest, ImageManifest, "the manifest").config
         for layer in image_layers(manifest, read_blob(config.digest)):
-            if layer not in matches:
-                with open_file(blob_path(layer.digest)) as blob:
-                    matches[layer] = matches_diff_id(layer, blob, start, MAX_COMPRESSION_RATIO)
-            if not matches[layer]:
-                raise ValueError(layer.mismatch)
+            check_layer(layer)
 
     try:
         index = decode_untrusted_json(read("index.json"), _Index, "the list of images")
@@ -172,7 +196,9 @@ def verify(open_file: Opener) -> list[str]:
             problems.append(f"image {name} cannot be restored: {error}")
         except OSError as error:
             problems.append(f"image {name} cannot be verified: {error}")
-    return [escape_control_chars(problem) for problem in problems]
+    if len(problems) > MAX_PROBLEMS:
+        problems[MAX_PROBLEMS:] = [f"{len(problems) - MAX_PROBLEMS} more images have problems"]
+    return [escape_control_chars(problem)[:MAX_PROBLEM_LENGTH] for problem in problems]
 
 
 async def import_restored(layout: Layout, report: Callable[[str], None]) -> list[str]:

@@ -129,11 +129,11 @@ def _verify_images(restic: Restic, backup: NodeBackup, scratch: Path, report: Ca
         file_move_journal.remove(scratch)
         report(f"comparing the checksums of the images of node {backup.node} without storing them, since {error}")
         restic.read_all(backup.id)
-        return images.verify(partial(images.open_saved, restic, backup.id))
+        return images.verify(partial(images.open_saved, restic, backup.id), restic.max_seconds)
     if not os.path.lexists(scratch / IMAGES / "index.json"):
         return []
     files = DirectoryFiles(scratch)  # so that no link leads outside
-    return images.verify(lambda name: files.open(f"{IMAGES}/{name}"))
+    return images.verify(lambda name: files.open(f"{IMAGES}/{name}"), restic.max_seconds)
 
 
 def verify_volume(restic: Restic, volume: ManifestVolume, report: Callable[[str], None]) -> str:

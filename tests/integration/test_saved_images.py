@@ -1,8 +1,11 @@
 """The local images in a backup are read and verified with real restic."""
 
+import gzip
+import itertools
 import json
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -59,3 +62,48 @@ def test_verification_names_the_images_that_cannot_be_loaded(
     assert first.endswith("does not match its diff ID")
     assert second.startswith(f"node a: image {damaged.name} cannot be restored")
     assert second.endswith("does not match its digest")
+
+
+def rehearse_images(tmp_path: Path, seconds: float = 3600) -> list[str]:
+    """Verifies the directory `part` as if restic had restored it."""
+    restic = Mock(max_seconds=seconds, restore=lambda *_: (tmp_path / "part").rename(tmp_path / "scratch"))
+    part = NodeBackup(id="1", node="a", cluster_id="ours", time=1)
+    return rehearsal.rehearse(restic, part, tmp_path / "scratch", print)
+
+
+def test_the_time_limit_ends_the_verification_of_a_node(tmp_path: Path) -> None:
+    write_layout(tmp_path / "part" / IMAGES, runnable_image("first:1"), runnable_image("second:1"))
+    [problem] = rehearse_images(tmp_path, seconds=0)
+    assert problem == "the images of node a: the verification takes more than 0 seconds"
+
+
+def test_the_time_limit_holds_within_a_layer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    image = runnable_image("slow:1")
+    # Padding takes time to read, and yields no output.
+    padded = with_last_layer(image, gzip.compress(last_layer(image)) + bytes(2 << 20), f"{LAYER_TYPE}+gzip")
+    write_layout(tmp_path / "part" / IMAGES, padded)
+    clock = SimpleNamespace(monotonic=itertools.count().__next__)
+    monkeypatch.setattr(images, "SystemClock", lambda: clock)
+    assert rehearse_images(tmp_path, seconds=100) == [
+        "the images of node a: the verification takes more than 100 seconds"
+    ]
+
+
+def test_the_problems_of_one_node_leave_room_for_those_of_others(tmp_path: Path) -> None:
+    entry = {"digest": sha256_digest(b""), "annotations": {"io.containerd.image.name": "x" * 10_000}}
+    (directory := tmp_path / "part" / IMAGES).mkdir(parents=True)
+    (directory / "index.json").write_text(json.dumps({"manifests": [entry] * 300}))
+    problems = rehearse_images(tmp_path)
+    assert problems[images.MAX_PROBLEMS :] == [f"node a: {300 - images.MAX_PROBLEMS} more images have problems"]
+    assert max(map(len, problems)) < 1000
+
+
+@pytest.mark.parametrize("target", ["loop", "loop/../outside", "outside"])
+def test_a_link_fails_only_the_images_of_its_node(tmp_path: Path, target: str) -> None:
+    (tmp_path / "marker").write_text('{"manifests": []}')
+    (directory := tmp_path / "part" / IMAGES).mkdir(parents=True)
+    (directory / "loop").symlink_to("loop")
+    (directory / "outside").symlink_to(tmp_path / "marker")
+    (directory / "index.json").symlink_to(target)
+    [problem] = rehearse_images(tmp_path)
+    assert problem.endswith("does not contain it")

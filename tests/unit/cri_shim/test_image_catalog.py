@@ -93,3 +93,8 @@ async def test_a_media_type_cannot_hide_an_image_from_garbage_collection() -> No
             return 1
 
     assert [image.id for image in await catalog(Mislabelled(Code.OK)).list()] == [ID]
+
+
+@pytest.mark.parametrize("tag", ["short:1", "Upper:1"])
+def test_a_tag_that_ctr_has_stored_as_it_was_spelled_is_not_pulled(tag: str) -> None:
+    assert not ImageInfo("sha256:1", {}, "", 0, tags=[tag], names=[tag]).is_pulled(tag)

@@ -77,3 +77,9 @@ def test_a_zstd_that_cannot_run_proves_nothing() -> None:
             io.BytesIO(blob),
             lambda _, **options: subprocess.Popen(["sh", "-c", "exit 125"], **options),
         )
+
+
+@pytest.mark.parametrize("magic", [0x184D2A50, 0x184D2A51, 0x184D2A5F])
+def test_a_zstd_layer_may_begin_with_any_skippable_frame(magic: int) -> None:
+    blob = magic.to_bytes(4, "little") + bytes(4) + compressed("zstd")
+    assert matches_diff_id(layer_of(blob, f"{LAYER_TYPE}+zstd"), io.BytesIO(blob))

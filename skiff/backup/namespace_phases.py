@@ -3,6 +3,7 @@
 import hashlib
 from functools import partial
 
+from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
@@ -40,7 +41,11 @@ from skiff.backup.namespace_restore_plan import CREATED_BY_RESTORE, VOLUMES, Sav
 from skiff.backup.restore_context import RestoreContext, SavedVolume
 from skiff.errors import CommandError
 from skiff.manifests.lock import lock_manifests
+from skiff.node import restrictions
 from skiff.node.config import settings
+
+#: How many objects CREATED_BY_RESTORE names at most, so that it fits into the annotations. Others need --include.
+MAX_PENDING = 500
 
 
 def read_objects(context: RestoreContext) -> None:
@@ -223,6 +228,16 @@ def _restore_id(context: RestoreContext) -> str:
         return f"{hashlib.file_digest(file, 'sha256').hexdigest()}/{context.options.namespace}"
 
 
+def _is_new(namespace: Obj | None) -> bool:
+    """Returns whether a restore has to create a live Namespace, or to replace the placeholder of a deleted one."""
+    return namespace is None or restrictions.is_placeholder(namespace)
+
+
+def _read_mark(namespace: Obj | None) -> list[str]:
+    """Returns the lines of CREATED_BY_RESTORE; one empty line without it."""
+    return field(namespace, "metadata.annotations", {}).get(CREATED_BY_RESTORE, "").split("\n")
+
+
 async def _find_withheld(context: RestoreContext, client: RestClient) -> dict[str, str]:
     """Returns why each missing object that would widen access is left out, by RESOURCE/NAME.
 
@@ -232,13 +247,16 @@ async def _find_withheld(context: RestoreContext, client: RestClient) -> dict[st
     if not _restores_namespace(context):
         return {}
     namespace = await client.find(context.objects[0].path)
-    if namespace is None:
+    if _is_new(namespace):
         return {}
-    if field(namespace, "metadata.annotations", {}).get(CREATED_BY_RESTORE) == _restore_id(context):
+    marked_id, *pending = _read_mark(namespace)
+    if marked_id != _restore_id(context):
+        pending = []
+    elif not pending:
         return {}
     missing, live = await namespace_restore.read_access_control(context.objects, client)
     # The existing objects stay as they are, so only their present content counts.
-    found = widened_access.find(missing, live, context.options.include)
+    found = widened_access.find(missing, live, {*context.options.include, *pending})
     created = [saved for saved in missing if str(saved) not in found]
     for policy in (saved for saved in missing if str(saved) in found):
         if exposed := widened_access.unisolated_workloads(policy, created, [*live, *created]):
@@ -265,7 +283,7 @@ async def _create(context: RestoreContext, client: RestClient) -> list[str]:
     if _restores_namespace(context):
         annotations = objects[0].body["metadata"].setdefault("annotations", {})
         annotations.pop(CREATED_BY_RESTORE, None)  # the backup may have been taken during a restore
-        if await client.find(objects[0].path) is None:
+        if _is_new(await client.find(objects[0].path)):
             annotations[CREATED_BY_RESTORE] = _restore_id(context)
     later = [saved for saved in objects if str(saved) in withheld]
     if context.copy:
@@ -281,21 +299,24 @@ async def _create(context: RestoreContext, client: RestClient) -> list[str]:
         is_copy=bool(options.new_name),
     )
     if _restores_namespace(context):
-        await _unmark_namespace(context, client)
+        await _unmark_namespace(context, withheld, client)
     if withheld:
         problems.append(_describe_withheld(withheld))
     return problems
 
 
-async def _unmark_namespace(context: RestoreContext, client: RestClient) -> None:
-    """Removes CREATED_BY_RESTORE once all credentials and grants exist, so that those revoked later stay so."""
+async def _unmark_namespace(context: RestoreContext, withheld: dict[str, str], client: RestClient) -> None:
+    """Limits CREATED_BY_RESTORE to the credentials and grants that failed, so that those revoked later stay so."""
     path = context.objects[0].path
-    mark = field(await client.find(path), "metadata.annotations", {}).get(CREATED_BY_RESTORE)
-    if mark is None:
+    marked_id = _read_mark(await client.find(path))[0]
+    if not marked_id:
         return
     missing, live = await namespace_restore.read_access_control(context.objects, client)
-    if mark != _restore_id(context) or not widened_access.find(missing, live, ()):
-        await client.patch(path, {"metadata": {"annotations": {CREATED_BY_RESTORE: None}}}, MERGE_PATCH)
+    pending = [name for name in widened_access.find(missing, live, ()) if name not in withheld]
+    mark = None
+    if pending and marked_id == _restore_id(context):
+        mark = "\n".join([marked_id, *pending[:MAX_PENDING]])
+    await client.patch(path, {"metadata": {"annotations": {CREATED_BY_RESTORE: mark}}}, MERGE_PATCH)
 
 
 def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:

@@ -30,7 +30,8 @@ TEMPLATE_PATHS = {
 #: Marks an object whose owner references are still to be restored.
 OWNERS_PENDING = "backup.skiff.dev/owners-pending"
 #: Marks a Namespace that a restore has created, and not yet given its credentials and grants. The value has the ID
-#: of the backup, so that only a repetition of that restore continues.
+#: of the backup, so that only a repetition of that restore continues. Once a run has ended, further lines have the
+#: RESOURCE/NAME of those that it could not create, and the mark holds only for these.
 CREATED_BY_RESTORE = "backup.skiff.dev/created-by-restore"
 #: The ResourceQuota that keeps a namespace's pods stopped during `skiff rollback`.
 ROLLBACK_QUOTA = "skiff-rollback"

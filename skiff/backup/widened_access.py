@@ -8,6 +8,7 @@ Only what the cluster and its proxies enforce counts. An application's own Secre
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_network
 
@@ -24,8 +25,9 @@ NETWORK_POLICIES = "networkpolicies.networking.k8s.io"
 _GATEWAY_API = "gateway.networking.k8s.io"
 _GATEWAYS = f"gateways.{_GATEWAY_API}", f"listenersets.{_GATEWAY_API}"
 _ROUTES = f"httproutes.{_GATEWAY_API}", f"grpcroutes.{_GATEWAY_API}"
+_TRAEFIK_ROUTES = "ingressroutes.traefik.io", "ingressroutetcps.traefik.io"
 #: The resources that lead requests to pods.
-ROUTING = "services", INGRESSES, *_ROUTES, *_GATEWAYS
+ROUTING = "services", INGRESSES, *_ROUTES, *_GATEWAYS, *_TRAEFIK_ROUTES
 _GRANTS = (
     "roles.rbac.authorization.k8s.io", "rolebindings.rbac.authorization.k8s.io", f"referencegrants.{_GATEWAY_API}",
 )  # fmt: skip
@@ -46,6 +48,8 @@ _DENYING_FILTERS = "ExternalAuth", "ExtensionRef"
 _ALLOW_LIST = re.compile(r"(white|allow)-?list")
 #: From the least to the most exposed.
 _SERVICE_TYPES = "ExternalName", "ClusterIP", "NodePort", "LoadBalancer"
+#: What reading a custom resource can raise if its CRD has no schema.
+_MALFORMED = AttributeError, KeyError, TypeError
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +78,11 @@ def find(saved: Sequence[SavedObject], live: Sequence[SavedObject], include: Col
         current = present.get(str(obj))
         if current is not None and not object_differences.describe(obj, current.body):
             continue
-        if widening := _examine(obj, current, namespace):
+        try:
+            widening = _examine(obj, current, namespace)
+        except _MALFORMED:
+            widening = Widening("it is malformed, so its restrictions cannot be compared")
+        if widening:
             found[str(obj)] = widening
     # What belongs to a token is revoked with it, such as the cluster's keys that a control-plane join token unlocks.
     missing = [obj for obj in candidates if str(obj) not in present]
@@ -121,7 +129,10 @@ class _Namespace:
         self.ingresses = [obj for obj in live if obj.resource == INGRESSES]
         self.pod_labels = [labels for labels in map(_pod_labels, everything) if labels is not None]
         #: By the RESOURCE/NAME of a Secret or ConfigMap, an object that authenticates its clients with it.
-        self.authenticators = {name: obj for obj in everything for name in _trusted_credentials(obj)}
+        self.authenticators: dict[str, SavedObject] = {}
+        for obj in everything:
+            with suppress(*_MALFORMED):  # no proxy can use such an object
+                self.authenticators |= dict.fromkeys(_trusted_credentials(obj), obj)
 
 
 def _examine(saved: SavedObject, live: SavedObject | None, namespace: _Namespace) -> Widening | None:
@@ -251,6 +262,8 @@ def _loosened_spec(saved: SavedObject, live: SavedObject) -> str:
             return "it would get external IPs that it does not have now"
     if saved.resource in _ROUTES and _denying_filters(now) and _denying_filters(now) != _denying_filters(before):
         return "it would lose or change filters that may deny requests"
+    if saved.resource in _TRAEFIK_ROUTES and _middlewares(now) and _middlewares(now) != _middlewares(before):
+        return "it would lose or change middlewares that may deny requests"
     if saved.resource in _GATEWAYS:
         return _loosened_gateway(before, now)
     return ""
@@ -264,6 +277,12 @@ def _denying_filters(spec: Obj) -> list[tuple[Obj, Obj]]:
             denying = [entry for entry in field(holder, "filters", ()) if entry["type"] in _DENYING_FILTERS]
             found += [(rule.get("matches"), entry) for entry in denying]
     return found
+
+
+def _middlewares(spec: Obj) -> list[tuple[str, Obj]]:
+    """Returns the match and the middlewares of each route of a Traefik IngressRoute that has some."""
+    routes = field(spec, "routes", ())
+    return [(field(route, "match"), field(route, "middlewares")) for route in routes if field(route, "middlewares")]
 
 
 def _loosened_gateway(before: Obj, now: Obj) -> str:

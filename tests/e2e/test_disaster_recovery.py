@@ -6,6 +6,7 @@ SKIFF_TEST_BACKUP names a conda environment with PostgreSQL and SeaweedFS.
 from __future__ import annotations
 
 import asyncio
+import base64
 import hashlib
 import json
 import os
@@ -384,3 +385,64 @@ def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: 
     assert "suspended" in skiff(new, "backup", "write-scheduled-file")
     skiff(new, "restore", "--resume")
     assert "wrote" in skiff(new, "backup", "write-scheduled-file")
+
+
+ALLOW_LIST = "nginx.ingress.kubernetes.io/whitelist-source-range"
+ACCESS = """
+apiVersion: v1
+kind: Secret
+metadata: {name: ci, annotations: {kubernetes.io/service-account.name: default}}
+type: kubernetes.io/service-account-token
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: former}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
+subjects: [{kind: User, name: former}]
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: web, annotations: {ALLOW_LIST: 10.0.0.0/8}}
+spec: {rules: [{http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}
+""".replace("ALLOW_LIST", ALLOW_LIST)
+
+
+def test_revoked_access_returns_only_on_request(hosts: list[Host]) -> None:
+    host, client = hosts[:2]
+
+    def status(url: str, *flags: str) -> str:
+        curl = "curl", "-sk", "--noproxy", "*", "-o/dev/null", "-w%{http_code}"
+        return client.run(*curl, url, *flags, check=False).stdout
+
+    def access() -> tuple[str, ...]:
+        """Returns the responses to the join token, the ServiceAccount's token, the former user, and a visitor."""
+        codes = [status(f"https://{host.address}:6443/api", f"-HAuthorization: Bearer {token}") for token in tokens]
+        can_read = "auth", "can-i", "get", "secrets", "-nshop", "--as=former"
+        answer = host.run(kubectls()[-1], f"--kubeconfig={host.kubeconfigs}/admin.conf", *can_read, check=False)
+        print(found := (*codes, answer.stdout.strip(), status(f"http://{host.address}/")))
+        return found
+
+    granted, revoked = ("200", "200", "yes", "503"), ("401", "401", "no", "403")  # the Ingress has no backend
+    skiff(host, "up", "--no-kubeconfig", host.cgroup_flag)
+    kubectl(host, "create", "namespace", "shop")
+    kubectl(host, "apply", "-nshop", "-f-", stdin=ACCESS)
+    encoded = eventually(lambda: kubectl(host, "get", "-nshop", "secret/ci", "-ojsonpath={.data.token}"), "a token")
+    tokens = re.findall(r"--token (\S+)", skiff(host, "token", "create"))[0], base64.b64decode(encoded).decode()
+    join_secret = f"secrets/bootstrap-token-{tokens[0].partition('.')[0]}"
+    eventually(lambda: access() == granted, "all have access", pause=1)
+    repository = repository_flags(host, host.directory.with_name("repository"))
+    backup = re.findall(r"backup (\w+) is in", skiff(host, "backup", "create", *repository))[-1]
+
+    kubectl(host, "delete", "-nkube-system", join_secret)
+    kubectl(host, "delete", "-nshop", "secret/ci", "rolebinding/former")
+    kubectl(host, "annotate", "-nshop", "ingress/web", "--overwrite", f"{ALLOW_LIST}=10.1.0.0/16")
+    eventually(lambda: access() == revoked, "none has access", pause=1)
+    rollback = "rollback", *repository, "-nshop", f"--snapshot={backup}", "--yes"
+    assert join_secret in skiff(host, "restore", *repository, "-nkube-system", "--yes", code=3)
+    skiff(host, "restore", *repository, "-nshop", "--yes", code=3)
+    output = skiff(host, *rollback)
+    assert access() == revoked
+
+    skiff(host, "restore", *repository, "-nkube-system", "--yes", f"--include={join_secret}")
+    skiff(host, *rollback, *re.findall("add `(.*?)`", output)[0].split())
+    eventually(lambda: access() == granted, "all have access again", pause=1)

@@ -46,6 +46,10 @@ def route(*filters: str) -> SavedObject:
     return saved(f"httproutes.{GATEWAY_API}", spec={"rules": [{}, {"filters": [{"type": name} for name in filters]}]})
 
 
+def traefik_route(**fields: object) -> SavedObject:
+    return saved("ingressroutes.traefik.io", spec={"routes": [{"match": "Host(`shop`)", **fields}]})
+
+
 def client_ca(name: str) -> Obj:
     return {"frontend": {"default": {"validation": {"caCertificateRefs": [{"kind": "ConfigMap", "name": name}]}}}}
 
@@ -102,6 +106,7 @@ TIGHTENED = [
     (gateway(allowedListeners={"namespaces": {"from": "All"}}), gateway()),
     (gateway(), gateway(tls=client_ca("clients"))),
     (route("CORS"), route("CORS", "ExternalAuth")),
+    (traefik_route(), traefik_route(middlewares=[{"name": "login"}])),
     (saved("middlewares.traefik.io", spec={"compress": {}}), saved("middlewares.traefik.io", spec={"ipAllowList": {}})),
 ]
 #: Neither is known to be the stricter one.
@@ -219,3 +224,17 @@ def test_the_workloads_that_lose_their_isolation_with_a_policy() -> None:
     assert unisolated_workloads(both, [saved("secrets"), WEB], [policy("b")]) == [WEB]
     assert unisolated_workloads(both, [WEB], [policy("b"), policy("c", types="Egress")]) == []
     assert unisolated_workloads(policy("a", "db"), [WEB], []) == []
+
+
+@pytest.mark.parametrize(
+    ("resource", "spec"),
+    [
+        ("middlewares.traefik.io", 5),
+        ("ingressroutes.traefik.io", {"routes": 5}),
+        (f"httproutes.{GATEWAY_API}", {"rules": [{"filters": [{}]}]}),
+        (f"gateways.{GATEWAY_API}", {"tls": {"frontend": {"perPort": 5}}}),
+    ],
+)
+def test_a_malformed_custom_resource_stays_and_stops_no_other(resource: str, spec: object) -> None:
+    planned = steps([saved(resource, spec={}), saved("configmaps")], [saved(resource, spec=spec)])
+    assert [step.action for step in planned] == [Action.WITHHOLD, Action.CREATE]

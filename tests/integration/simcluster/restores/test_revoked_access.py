@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from apimachinery import Obj
+from apimachinery import Obj, errors
 from kubeclient.rest import RestClient
+from skiff.node.restrictions import placeholder_namespace
 from tests.integration.simcluster.restores.test_rollback_interruptions import Killed
 from tests.support.simulated_backups import Site, claim, obj, workload
 
@@ -186,3 +187,37 @@ def test_a_rollback_that_cannot_take_a_service_back_is_incomplete(site: Site) ->
     site.cluster.patch("service/db", {"spec": {"type": "ClusterIP"}})
     assert "it would be a NodePort Service again" in site.roll_back(code=3)
     assert site.get("service/db")["spec"]["type"] == "ClusterIP"
+
+
+def test_the_placeholder_of_an_undeleted_volume_counts_as_a_deleted_namespace(site: Site) -> None:
+    site.back_up()
+    site.delete_namespace()
+    site.cluster.create(placeholder_namespace("shop") | {"apiVersion": "v1", "kind": "Namespace"})
+    kill_restore_after(site, "/secrets")
+    site.restore()
+    assert may_read_secrets(site)
+    site.cluster.delete("rolebinding/former")
+    site.restore(code=3)
+    assert not may_read_secrets(site)
+
+
+def test_the_repetition_of_a_failed_restore_adds_only_the_access_that_had_failed(site: Site) -> None:
+    site.back_up()
+    site.delete_namespace()
+    create = RestClient.create
+
+    async def deny_secrets(client: RestClient, path: str, *arguments: Any) -> Obj:
+        if path.endswith("/secrets"):
+            raise errors.StatusError(403, "Forbidden", "a policy denies it")
+        return await create(client, path, *arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(RestClient, "create", deny_secrets)
+        site.restore(code=3)
+    site.cluster.delete("rolebinding/former")
+    assert BINDING in site.restore(code=3)
+    assert site.cluster.get("secret/ci")
+    site.cluster.delete("secret/ci")
+    site.restore(code=3)
+    assert not site.cluster.get("secret/ci")
+    assert not may_read_secrets(site)

@@ -53,7 +53,7 @@ class Storage:
 class MemoryRestic:
     unreadable_snapshots = ()
 
-    def __init__(self, storage: Storage, access: RepositoryAccess, *_: object) -> None:
+    def __init__(self, storage: Storage, access: RepositoryAccess, *_: object, **__: object) -> None:
         self.access = access
         self._storage = storage
         self._snapshots = storage.repositories[access.location]

@@ -265,6 +265,10 @@ class DiskReport(DiskState, frozen=True):
     isLive: bool = False
     copies: Annotated[tuple[CopyName, ...], msgspec.Meta(max_length=100)] = ()
 
+    def branch_of(self, record: VolumeRecord) -> Branch | None:
+        """Returns the branch of the live copy, if that has the record's generation. The record may lag behind it."""
+        return self.branch if self.isLive and self.generation == record.generation else None
+
 
 def parse_reports(annotations: Mapping[str, str] | None) -> dict[str, DiskReport]:
     """Returns the reports in a Node's annotations, by volume name; none if they are malformed."""

@@ -363,6 +363,7 @@ def describe_volume(volume: Volume, reports: Mapping[str, Mapping[str, DiskRepor
         # After a restore of the datastore, its node has a later one than the record.
         reported = Copy.parse_all(reports.get(replica.node, {}).get(volume.name, DiskReport()).copies)
         replicas = {replica.name, *[str(copy) for copy in reported if copy.kind == REPLICA][-1:]}
+    own = reports.get(volume.node, {}).get(volume.name, DiskReport())
     return ManifestVolume(
         name=volume.name,
         uid=volume.uid,
@@ -372,7 +373,7 @@ def describe_volume(volume: Volume, reports: Mapping[str, Mapping[str, DiskRepor
         node=volume.node,
         generation=record.generation,
         chosen=record.chosen,
-        branch=record.current_branch,
+        branch=own.branch_of(record) or record.current_branch,
         # A node of an earlier version does not know that a held volume may be corrupt.
         consistency=(Consistency.INCONSISTENT if record.repair else Consistency.UNKNOWN).value,
         olderCopies=tuple(sorted(replicas)),

@@ -74,11 +74,12 @@ def with_current_branch(
 ) -> VolumeRecord:
     """Records the branch that a restore on the volume's node has begun without a new generation."""
     own = nodes[volume.node].reports.get(volume.metadata.name) if volume.node in nodes else None
-    if own is None or not own.isLive or own.generation != record.generation or own.branch in (None, record.branch):
+    if own is None or (branch := own.branch_of(record)) is None or branch == record.branch:
         return record
     # The replica has the data that were replaced. If those were lost instead, `with_current_hold` needs it.
-    was_overwritten = bool(own.branch and own.branch.backup) and own.lostPeriod is None
-    return replace(record, branch=own.branch, replica=None if was_overwritten else record.replica)
+    # The disk also remembers an earlier loss, which says nothing about a replica that was made since.
+    was_lost = own.lostPeriod is not None and record.replica is not None and record.replica.time < own.lostPeriod[1]
+    return replace(record, branch=branch, replica=None if branch.backup and not was_lost else record.replica)
 
 
 def clean_up(volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]) -> Iterator[Action]:

@@ -412,6 +412,13 @@ def test_the_record_follows_a_restore_on_the_volumes_own_node() -> None:
     assert (harness.record().branch, harness.record().replica) == (RESTORED, None)
 
 
+@pytest.mark.parametrize(("loss_ended", "is_kept"), [(NOW - 50, False), (NOW + 50, True)])
+def test_only_a_replica_from_before_a_loss_outlasts_a_restore(loss_ended: float, is_kept: bool) -> None:
+    harness = Harness(OPTED_IN, replica=Replica("b", NOW))
+    harness.node("a", DiskReport(isLive=True, branch=RESTORED, lostPeriod=(loss_ended - 10, loss_ended)))
+    assert (harness.record().replica is not None) == is_kept
+
+
 def test_the_report_of_an_earlier_generation_changes_no_branch() -> None:
     harness = Harness(generation=1, branch=records.TRUNK)
     harness.node("a", DiskReport(isLive=True, branch=RESTORED))

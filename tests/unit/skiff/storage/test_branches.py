@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from contracts.backup_manifests import Manifest
-from contracts.volume_records import LIVE, TRUNK, Branch, LastBackup
+from contracts.volume_records import LIVE, TRUNK, Branch, DiskReport, LastBackup
 from skiff.backup import retention
 from skiff.backup.repository import Backups, Repository
 from skiff.backup.restic import RepositoryAccess
@@ -181,3 +181,11 @@ def test_the_restored_backup_stays_until_its_branch_has_a_good_one(
     backups = [manifest(1, saved_volume()), manifest(2, saved_volume()), manifest(3, saved_volume(**last))]
     found = retention.expired_manifests(backups, RetentionPolicy(keep=1), 4, current=current)
     assert [backup.sequence for backup in found] == expired
+
+
+@pytest.mark.parametrize(("node", "generation", "expected"), [("a", 0, RESTORED), ("b", 0, TRUNK), ("a", 1, TRUNK)])
+def test_a_backup_has_the_branch_of_the_disk_before_the_record_does(
+    fake: FakeCluster, node: str, generation: int, expected: Branch
+) -> None:
+    reports = {node: {"pvc-1": DiskReport(generation=generation, isLive=True, branch=RESTORED)}}
+    assert describe_volume(fake.volume(), reports).branch == expected

@@ -196,7 +196,8 @@ class BuildahImageBuilder:
         inputs = BuildInputs(dockerfile, context, options, bases, self.directory)
         version = parse_version(self._buildah("--version"))
         storage = os.path.realpath(self.directory)
-        rewriter = Rewriter(inputs, version, options.build_args, options.platform_args(architecture), storage)
+        platform_args = options.platform_args(architecture)
+        rewriter = Rewriter(inputs, version, options.build_args, platform_args, storage, self._cache_secret())
         generation = self._generation(dockerfile, context, options)
         try:
             rewritten = rewriter.rewrite(dockerfile.read_text(), options.target, generation)
@@ -216,6 +217,14 @@ class BuildahImageBuilder:
         image_id = (work_dir / "id").read_text().strip().removeprefix("sha256:")
         config = json.loads(json.loads(self._buildah("inspect", "--type=image", image_id))["Config"])
         return image_id, encode_json(rewritten.finish(config, options.labels))
+
+    def _cache_secret(self) -> str:
+        """Returns a random value that only this node's builds know."""
+        path = self.directory / "cache-secret"
+        with file_lock(self.directory / "cache-secret.lock"):
+            if not path.exists():
+                write_private(path, os.urandom(16).hex().encode())
+            return path.read_text()
 
     def _generation(self, dockerfile: Path, context: str, options: BuildOptions) -> str:
         """Returns a cache key for a project that changes with each `--no-cache`.

@@ -56,7 +56,17 @@ class Rewritten(NamedTuple):
         settings = (config.get("config") or {}) | self.settings
         settings["Labels"] = {**(settings.get("Labels") or {}), **labels}
         settings["Labels"].pop(CACHE_LABEL, None)
-        return config | {"config": settings}
+        finished = config | {"config": settings}
+        if "history" in config:
+            finished["history"] = list(map(_without_cache_key, config["history"]))
+        return finished
+
+
+def _without_cache_key(step: Obj) -> Obj:
+    """Returns an entry of an image's history without the key, since those who get the image must not learn it."""
+    if CACHE_LABEL not in step.get("created_by", ""):
+        return step
+    return step | {"created_by": f"LABEL {CACHE_LABEL}"}
 
 
 class Inputs(Protocol):
@@ -109,7 +119,8 @@ class _Stage:
 class Rewriter:
     """Rewrites one Dockerfile. `platform_args` has the predefined arguments, such as TARGETARCH.
 
-    `storage` is the real path of buildah's storage.
+    `storage` is the real path of buildah's storage. `cache_secret` is part of the cache key of every step: buildah
+    looks for a step's result among all images in its storage, which include the base images of other builds.
     """
 
     def __init__(
@@ -119,7 +130,9 @@ class Rewriter:
         build_args: Mapping[str, str],
         platform_args: Mapping[str, str],
         storage: str = "/",
+        cache_secret: str = "",
     ) -> None:
+        self._cache_secret = cache_secret
         self._inputs = inputs
         self._buildah = buildah
         self._storage = storage
@@ -223,8 +236,9 @@ class Rewriter:
             stage.volumes = tuple(config.get("Volumes") or ())
             stage.triggers = tuple(config.get("OnBuild") or ())
         stage.lines.append(" ".join(("FROM", *_format_flags(flags), base, "AS", self._stage_name(index))))
-        if self._generation:
-            stage.add_cache_key(self._generation)
+        # A stage that continues another has that one's key. buildah compares a base's layers, but not its settings.
+        if parent_index is None and (self._generation or self._cache_secret):
+            stage.add_cache_key(self._generation, self._cache_secret, base)
         self._add_arguments(stage, stage.arguments)
         return stage
 

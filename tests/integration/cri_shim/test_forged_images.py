@@ -116,9 +116,11 @@ async def backed_up(shim: Node, name: str) -> list[str]:
     return [entry["digest"] for entry in entries if name in entry["annotations"].values()]
 
 
-async def build_on(shim: Node, store: ImageStore, directory: Path, base: str, tag: str = "derived:1") -> None:
+async def build_on(
+    shim: Node, store: ImageStore, directory: Path, base: str, tag: str = "derived:1", setting: str = ""
+) -> None:
     (context := directory / "context").mkdir(exist_ok=True)
-    (context / "Dockerfile").write_text(f"FROM {base}\nCOPY Dockerfile /")
+    (context / "Dockerfile").write_text(f"FROM {base}\n{setting}\nCOPY Dockerfile /")
     builder = BuildahImageBuilder(directory / "builds", directory / "run", shim.directory / "root", {})
     try:
         await builder.build(store, [tag], context / "Dockerfile", str(context), [])
@@ -318,3 +320,25 @@ async def test_a_forged_base_does_not_stay_in_the_build_cache(
         await build_on(shim, store, tmp_path, "copied:1")
     await build_on(shim, store, tmp_path, "mine:1")
     assert "genuine" in await run_once(shim, "derived:1")
+
+
+@needs_buildah
+async def test_a_base_image_is_not_taken_for_a_cached_step(
+    shim: Node, store: ImageStore, victim: BuiltImage, tmp_path: Path
+) -> None:
+    """An earlier result of the same Dockerfile has the very history that buildah looks for."""
+
+    async def build(base: str, tag: str) -> str:
+        await build_on(shim, store, tmp_path, base, tag)
+        image = await store.find(tag)
+        assert image is not None
+        return image.id
+
+    # With this setting, it and its descendants reach buildah in Docker's format, which the cache uses.
+    await build_on(shim, store, tmp_path, victim.name, "base:1", "HEALTHCHECK CMD true")
+    outside = await build("base:1", "outside:1")
+    BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {}).prune()
+    await build("outside:1", "other:1")
+    own = await build("base:1", "own:1")
+    assert own != outside
+    assert await build("base:1", "own:1") == own, "the cache still serves the node's own steps"

@@ -11,7 +11,7 @@ from pathlib import Path
 from apimachinery import Obj
 from cri_shim.images.image_refs import parse_reference
 from skiff.compose.deploy import EXITED, HEALTHY, last_exit_code
-from skiff.compose.objects import is_running
+from skiff.compose.objects import container_status, is_running
 from skiff.compose.project import Project
 from skiff.testing.cluster import is_met
 
@@ -39,6 +39,16 @@ def may_be_task(project: Project, name: str) -> bool:
     return not project.restart_policy(name)[0] and not _is_server(project, name)
 
 
+def _was_stopped_with_node(pod: Obj) -> bool:
+    """Returns whether the last exit was in an earlier sandbox. A server exits with 0, too, when its node shuts down."""
+    status = container_status(pod)
+    exited = status.get("lastState", {}).get("terminated", {}).get("finishedAt")
+    if not exited or "terminated" in status["state"]:
+        return False
+    conditions = (each for each in pod["status"].get("conditions", ()) if each["type"] == "PodReadyToStartContainers")
+    return any(exited < condition["lastTransitionTime"] for condition in conditions)
+
+
 def state(project: Project, name: str, workload: Obj | None, pods: Sequence[Obj]) -> State | None:
     """Returns the state of a task, or None if the service is a server. In doubt, a Job is a task."""
     if not may_be_task(project, name):
@@ -46,7 +56,7 @@ def state(project: Project, name: str, workload: Obj | None, pods: Sequence[Obj]
     if not project.is_job(name):  # only its exit tells
         if workload and workload["metadata"].get("annotations", {}).get(EXITED):
             return State.COMPLETED
-        if pods and all(last_exit_code(pod) == 0 for pod in pods):
+        if pods and all(last_exit_code(pod) == 0 and not _was_stopped_with_node(pod) for pod in pods):
             return State.STARTING  # its Deployment repeats it
         return None
     if workload and is_met(workload, "Complete"):

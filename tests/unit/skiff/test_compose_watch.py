@@ -141,6 +141,18 @@ def test_what_is_a_task(service: Obj, annotations: Obj, exit_code: int | None, e
     assert tasks.state(project_of(app=service), "app", workload, [pod]) == expected
 
 
+@pytest.mark.parametrize(("exit_second", "expected"), [(29, None), (30, tasks.State.STARTING)])
+def test_a_worker_that_was_stopped_with_its_node_is_no_task(exit_second: int, expected: tasks.State | None) -> None:
+    pod = pod_with_volume("second", {})
+    terminated = {"exitCode": 0, "finishedAt": f"2026-01-01T10:00:{exit_second}Z"}
+    pod["status"]["containerStatuses"][0]["lastState"] = {"terminated": terminated}
+    pod["status"]["conditions"] = [
+        {"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T10:00:40Z"},
+        {"type": "PodReadyToStartContainers", "status": "True", "lastTransitionTime": "2026-01-01T10:00:30Z"},
+    ]
+    assert tasks.state(project_of(app={}), "app", {"metadata": {}}, [pod]) == expected
+
+
 def test_the_definition_includes_the_files_that_it_names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     Path("db").mkdir()

@@ -200,8 +200,8 @@ def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolu
     goal = Goal.OVERWRITE if context.options.overwrite else Goal.RECOVER
     current = branches.last_recorded(backups)
     # The data of a cluster restore must match its datastore instead.
-    is_own = context.source.cluster_id == node_state.load(context.layout).cluster_id
-    if is_own and (context.options.volumes_only or context.options.namespace):
+    keeps_datastore = context.options.volumes_only or context.options.namespace
+    if keeps_datastore and context.source.cluster_id == node_state.load(context.layout).cluster_id:
         with suppress(OSError):
             state = VolumeCopies(LocalPathVolumeStore(context.volumes_directory), name).state()
             current |= {name: state.branch} if state.branch else {}

@@ -147,7 +147,9 @@ def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore
     spec = kubectl.json("get", "clusterbackupschedule/default")["spec"]
     assert (spec["repository"], spec["intervalSeconds"], spec["keep"]) == (str(repository), 6 * 3600, 3)
     # The earlier version's backup counts for the schedule, so the next one is only due in six hours.
+    manifests = kubectl.json("get", "backupmanifests")["items"]
+    assert all(manifest["spec"]["id"].startswith(snapshot) for manifest in manifests)  # old versions wrote none
     earlier.skiff("backup", "schedule", "run", timeout=300)
-    assert len(kubectl.json("get", "backupmanifests")["items"]) == 1
+    assert len(kubectl.json("get", "backupmanifests")["items"]) == len(manifests) + 1
     earlier.skiff("restore", "--pvc=default/data-app-0", f"--snapshot={snapshot}", "--overwrite-volumes")
     assert shell(earlier, "cat /data/file") == "saved"

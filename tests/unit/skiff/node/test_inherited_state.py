@@ -13,13 +13,15 @@ from skiff.node.config.settings import Layout
 from skiff.node.supervisor import launch, status
 
 START = """
-import os, pathlib, signal, sys
+import contextlib, os, pathlib, signal, sys
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import launch
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 files = [f"/proc/self/{name}" for name in ("stat", "status", "limits", "environ")]
-os.waitpid(launch.start_detached(Layout.of(pathlib.Path(sys.argv[1])), ["cat", *files]), 0)
+pid = launch.start_detached(Layout.of(pathlib.Path(sys.argv[1])), ["cat", *files])
+with contextlib.suppress(ChildProcessError):  # Popen's finalizer reaps a child that has already exited
+    os.waitpid(pid, 0)
 """
 
 

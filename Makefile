@@ -101,7 +101,7 @@ lab-down:             ## remove the lab with its data
 
 CLIENT_TESTS := $(addprefix tests/integration/apiserver/test_,kubectl.py clients.py async_clients.py operators.py tools.py)
 compatibility: .venv/.ready      ## docs/compatibility.md from the results of tests with every kubectl of the machine and other clients
-	-KUBECTLS=all $(PY) -m pytest -q -o faulthandler_timeout=0 --junitxml=build/results/clients.xml $(CLIENT_TESTS)
+	-KUBECTLS=all $(PY) -m pytest -q -m "" -o faulthandler_timeout=0 --junitxml=build/results/clients.xml $(CLIENT_TESTS)
 	$(PY) tools/docs/compatibility.py build/results/clients.xml
 
 release: release-packages release-system-packages release-images release-artifacts  ## build all release artifacts from the last commit into dist/ (buildah, micromamba, qemu-user-static)

@@ -8,8 +8,6 @@ import pytest
 from tests.addons.hosts import AddonNetwork
 from tests.e2e.cluster import kubectls, need
 
-collect_ignore_glob = [] if "SKIFF_TEST_ADDONS" in os.environ else ["test_*.py"]
-
 
 @pytest.fixture
 def lan(request: pytest.FixtureRequest) -> Iterator[AddonNetwork]:

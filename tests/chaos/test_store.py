@@ -29,9 +29,9 @@ TIMEOUT = 30.0
 FLAGS = ("--snapshot-count=200", "--snapshot-catchup-entries=20")
 
 pytestmark = [
+    pytest.mark.opt_in,
     pytest.mark.root,
     pytest.mark.timeout(0),
-    pytest.mark.skipif(os.geteuid() != 0, reason="makes network namespaces"),
 ]
 
 

@@ -9,10 +9,9 @@ import pytest
 import yaml
 
 from tests.docker_reference.builds import CASES, RECORDING, Builder, Image, run_case
-from tests.docker_reference.engine import VARIABLE, docker_host
+from tests.docker_reference.engine import docker_host
 
 pytestmark = [
-    pytest.mark.skipif(VARIABLE not in os.environ, reason="run `make test SUITE=docker-reference`"),
     pytest.mark.timeout(1800),  # the first test may install Debian
 ]
 HEADER = "# What Debian 13's Docker builds from build_cases.yaml: `make test SUITE=docker-reference RECORD=1`.\n"

@@ -15,12 +15,11 @@ from cri_shim.images.image_refs import parse_reference
 from skiff.node.config.settings import Layout
 from skiff.rootless.directory import NodeDirectory
 from tests.docker_reference.builds import CASES, Builder, Image, check_case, read_from_containerd
-from tests.docker_reference.engine import VARIABLE, debian_13
+from tests.docker_reference.engine import debian_13
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.rootless import ADDRESS, rootless_host
 
 pytestmark = [
-    pytest.mark.skipif(VARIABLE not in os.environ, reason="run `make test SUITE=docker-reference`"),
     pytest.mark.timeout(1800),  # the first test may install Debian
 ]
 NODES = [(mode, origin) for mode in ("sudo", "rootless") for origin in ("installed", "trixie", "conda")]

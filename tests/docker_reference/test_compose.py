@@ -15,7 +15,6 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.rootless import ADDRESS, User, rootless_host
 
 pytestmark = [
-    pytest.mark.skipif(not os.environ.get(engine.VARIABLE), reason="make test SUITE=docker-reference"),
     pytest.mark.root,
     pytest.mark.timeout(1800),
 ]

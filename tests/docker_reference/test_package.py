@@ -17,14 +17,13 @@ from skiff.node.config.settings import Layout
 from skiff.rootless.directory import NodeDirectory
 from tests.docker_reference.builds import CASES, Builder, check_case
 from tests.docker_reference.compose_sequences import NAMES, ROOT_ONLY, recording, run_sequence
-from tests.docker_reference.engine import VARIABLE, debian_13_for_nodes
+from tests.docker_reference.engine import debian_13_for_nodes
 from tests.docker_reference.test_builds_on_skiff import Node
 from tests.support.hosts.host import Host
 from tests.support.hosts.packages import derive_package
 from tests.support.hosts.rootless import ADDRESS, rootless_host
 
 pytestmark = [
-    pytest.mark.skipif(VARIABLE not in os.environ, reason="run `make test SUITE=docker-reference-package`"),
     pytest.mark.root,
     pytest.mark.timeout(3600),  # the first test may install Debian and build the package
 ]

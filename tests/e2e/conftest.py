@@ -17,63 +17,9 @@ from tests.e2e.cluster import Cluster, Kubectl, describe_cluster, kubectls, need
 from tests.e2e.virtual_machine import Machine
 
 _numbers = itertools.count(1)
-#: Tests that take minutes or need the docker engine run only if their suite in tests/suites.toml sets these.
-ASKED_FOR = {
-    "SKIFF_TEST_LAB": "test_lab.py",
-    "SKIFF_TEST_ALERTS": "test_alerts.py",
-    "SKIFF_TEST_AUTOSCALING": "test_autoscaling.py",
-    "SKIFF_TEST_BACKUP": "test_disaster_recovery.py",
-    "SKIFF_TEST_TRANSFERS": "test_volume_transfers.py",
-    "SKIFF_TEST_MAINTENANCE": "test_maintenance.py",
-    "SKIFF_TEST_SIZED": "test_sized_volumes.py",
-    "SKIFF_TEST_WORKER_LIMITS": "test_worker_limits.py",
-    "SKIFF_TEST_HELD_VOLUMES": "test_held_volumes.py",
-    "SKIFF_TEST_ROLLBACK_FAILOVER": "test_rollback_failover.py",
-    "SKIFF_TEST_LOST_VOLUMES": "test_lost_volumes.py",
-    "SKIFF_TEST_CLUSTER_BACKUPS": "test_cluster_backups.py",
-    "SKIFF_TEST_BACKUP_PASSWORD": "test_backup_password.py",
-    "SKIFF_TEST_BACKUP_MANIFESTS": "test_backup_manifests.py",
-    "SKIFF_TEST_BACKUP_READERS": "test_backup_readers.py",
-    "SKIFF_TEST_RESTORES": "test_restores.py",
-    "SKIFF_TEST_BACKUP_UPGRADE": "test_backup_upgrade.py",
-    "SKIFF_TEST_BACKUP_COUNT": "test_backup_consistency.py",
-    "SKIFF_TEST_CREDENTIALS": "test_credentials.py",
-    "SKIFF_TEST_UNRELIABLE_STORAGE": "test_unreliable_storage.py",
-    "SKIFF_TEST_GUESTS": "guests",
-    "SKIFF_TEST_HARDENED": "test_profile.py",
-    "SKIFF_TEST_PROBLEMS": "test_problems.py",
-    "SKIFF_TEST_HEALTH": "test_health.py",
-    "SKIFF_TEST_HISTORY": "test_history.py",
-    "SKIFF_TEST_PLANNED_STOP": "test_planned_stop.py",
-    "SKIFF_TEST_IDLE_DISKS": "test_idle_disks.py",
-    "SKIFF_TEST_IMPORT": "test_import.py",
-    "SKIFF_TEST_CLOUD_INIT": "test_cloud_init.py",
-    "SKIFF_TEST_CSI": "test_csi_drivers.py",
-    "SKIFF_TEST_CEPHFS": "test_cephfs.py",
-    "SKIFF_TEST_UPGRADE": "test_upgrade.py",
-    "SKIFF_TEST_DOCKER": "test_docker.py",
-    "SKIFF_TEST_CONTAINER": "test_container.py",
-    "SKIFF_TEST_ENGINE": "test_container_cluster.py",
-    "SKIFF_TEST_DASHBOARD": "test_dashboard.py",
-    "SKIFF_TEST_DASHBOARD_RESTORES": "test_dashboard_restores.py",
-    "SKIFF_TEST_REGISTRIES": "test_registry_settings.py",
-    "SKIFF_TEST_ROOTLESS": "rootless",
-    "SKIFF_TEST_RUNBOOKS": "runbooks",
-    "SKIFF_TEST_SOAK": "test_soak.py",
-    "SKIFF_TEST_TRAEFIK": "test_traefik.py",
-    "SKIFF_TEST_ACME_DNS": "test_dns_challenges.py",
-    "SKIFF_TEST_VM": "test_vm.py",
-    "SKIFF_TEST_WHEEL": "test_wheel.py",
-    "SKIFF_TEST_WHY": "test_why.py",
-    "SKIFF_TEST_WHY_TRIAL": "test_why_trial.py",
-    "SKIFF_TEST_YEAR": "year",
-}
-collect_ignore = [file for variable, file in ASKED_FOR.items() if not os.environ.get(variable)]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    if not os.environ.get("SKIFF_TEST_PAGES"):  # `make test SUITE=tutorial`
-        items[:] = [item for item in items if item.get_closest_marker("pages") is None]
     for item in items:
         if "tests/e2e" in str(item.path):
             if item.path.name not in ("test_container.py", "test_container_cluster.py"):  # they need only an engine

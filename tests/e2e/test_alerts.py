@@ -31,7 +31,7 @@ from tests.support.alert_receivers import Inbox, run_receivers
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(3600)]
 IMAGE = "skiff.local/toolbox:latest"
 CANARY = "open-sesame-window"
 #: Text in the title of each fault's message, and in its body.

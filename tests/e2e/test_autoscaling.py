@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.cluster import Kubectl, eventually
 
+pytestmark = pytest.mark.opt_in
 #: Computes while the file exists, with at most a tenth of a core on any machine.
 WORKER = """
 apiVersion: apps/v1

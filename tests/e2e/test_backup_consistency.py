@@ -1,6 +1,6 @@
 """`make test SUITE=backup-consistency`: backups of busy databases are restored on another host, and checked there.
 
-The pods run the programs of the conda environment SKIFF_TEST_BACKUP, through hostPath volumes.
+The pods run the programs of the conda environment SKIFF_TEST_TOOLS, through hostPath volumes.
 """
 
 import itertools
@@ -26,8 +26,8 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 
-pytestmark = pytest.mark.timeout(7200)
-COUNT = int(os.environ.get("SKIFF_TEST_BACKUP_COUNT", "40"))
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(7200)]
+COUNT = int(os.environ.get("N") or 40)
 ROWS = 200_000
 #: 50 MB in WAL mode, with up to 20 transfers between random accounts a second.
 SQLITE = f"""

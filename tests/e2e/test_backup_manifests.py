@@ -21,7 +21,7 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(2400)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(2400)]
 CLAIM, SECRET = "w/data-app-0", "test-secret"
 CHECKSUM = "cat /data/file /data/random 2>/dev/null | sha256sum"
 WAITING_HOOK = "backup.skiff.dev/pre-hook=touch /data/waiting; while [ -e /data/waiting ]; do sleep 1; done"

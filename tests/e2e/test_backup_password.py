@@ -12,7 +12,7 @@ from tests.e2e.test_disaster_recovery import deploy_movable, join, kubectl, shel
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(1800)]
 OLD, NEW = "old-password-marker", "new-password-marker"
 
 

@@ -16,7 +16,7 @@ from tests.e2e.test_disaster_recovery import deploy_movable, kubectl, repository
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_BACKUP_UPGRADE", "SKIFF_TEST_TOOLS"), pytest.mark.timeout(3600)]
 EARLIER = Path(os.environ.get("SKIFF_TEST_BACKUP_UPGRADE", ""), ".venv/bin/skiff")
 PASSWORD = "correct horse"
 

@@ -20,7 +20,7 @@ from tests.support import ceph
 from tests.support.hosts.host import Host
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(900)]
 CSI_SOURCES = os.environ.get("SKIFF_TEST_CEPH_CSI", "")
 MOUNTERS = ["host", "csi"] if CSI_SOURCES else ["host"]
 #: Leaves a trace wherever /shared leads.

@@ -24,7 +24,7 @@ from tests.networks.topology import Topology
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.pebble import Pebble
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(900)]
 
 ROUTER = "192.168.1.1"
 FIRST = "192.168.1.10"

@@ -20,7 +20,7 @@ from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1800)]
 PASSWORD = "correct horse"
 
 

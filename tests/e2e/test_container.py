@@ -13,6 +13,7 @@ import pytest
 
 from tests.e2e.cluster import ROOT, eventually
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_CONTAINER")
 IMAGE = os.environ.get("SKIFF_TEST_CONTAINER", "")
 NAMES = ("skiff-try", "skiff-try-worker")
 SERVER = "https://127.0.0.1:16443"

@@ -16,7 +16,7 @@ import pytest
 from tests.e2e.cluster import ROOT, eventually, need
 from tests.support.hosts.host import SKIFF
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
 ENGINE = os.environ.get("SKIFF_TEST_ENGINE", "docker")
 NAME = f"test-{uuid.uuid4().hex[:6]}"
 OTHER = f"{NAME}-b"

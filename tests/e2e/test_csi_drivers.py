@@ -20,7 +20,7 @@ import yaml
 from tests.e2e.cluster import Cluster, Kubectl, eventually, kubectls
 from tests.support.hosts.host import SKIFF
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_CSI"), pytest.mark.timeout(1800)]
 SOURCES = Path(os.environ.get("SKIFF_TEST_CSI", "."))
 DRIVER = "hostpath.csi.k8s.io"
 DEPLOY = SOURCES / "csi-driver-host-path/deploy/kubernetes-1.34/hostpath"

@@ -21,6 +21,7 @@ from tests.browser.conftest import find_chromium
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
 from tests.support.hosts.host import SKIFF, Host
 
+pytestmark = pytest.mark.opt_in
 TIMEOUT_MS = 90_000
 SCREENSHOTS = os.environ.get("SKIFF_TEST_SCREENSHOTS", "")
 DESKTOP: ViewportSize = {"width": 1280, "height": 860}

@@ -27,7 +27,7 @@ from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
 TIMEOUT_MS = 90_000
 NAME = "skiff.example.com"
 DESKTOP: ViewportSize = {"width": 1360, "height": 850}

@@ -1,6 +1,6 @@
 """`make test SUITE=backup`: real data survive the loss of a host, a datastore, a namespace and a directory.
 
-SKIFF_TEST_BACKUP names a conda environment with PostgreSQL and SeaweedFS.
+SKIFF_TEST_TOOLS names a conda environment with PostgreSQL and SeaweedFS.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ from tests.support.hosts.host import COMMAND_TIMEOUT, SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import TIMEOUT_FACTOR
 
-pytestmark = pytest.mark.timeout(3600)
-TOOLS = Path(os.environ.get("SKIFF_TEST_BACKUP", ""))
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(3600)]
+TOOLS = Path(os.environ.get("SKIFF_TEST_TOOLS", ""))
 POSTGRES = """
 apiVersion: apps/v1
 kind: StatefulSet

@@ -10,6 +10,7 @@ import pytest
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually
 from tests.support.pebble import Pebble
 
+pytestmark = pytest.mark.opt_in
 KEY, WRONG_KEY = (base64.b64encode(os.urandom(32)).decode() for _ in range(2))
 KNOT = """
 server:

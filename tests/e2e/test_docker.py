@@ -13,6 +13,8 @@ import pytest
 
 from tests.e2e.cluster import NODE_IP, ROOT, Cluster, Kubectl, eventually, is_ready, kubectls, need
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_DOCKER")
+
 
 @dataclass
 class Engine:

@@ -28,7 +28,7 @@ from tests.unit.skiff.node.test_support_bundle import read_bundle
 
 #: Longer than the supervisor needs to restart a hung component.
 HANG_SECONDS = liveness.PERIOD_SECONDS + (hang_detection.FAILURE_THRESHOLD + 1) * liveness.TIMEOUT_SECONDS
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(600)]
 
 
 @contextmanager

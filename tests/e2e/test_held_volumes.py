@@ -15,7 +15,7 @@ from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
 #: The PVCs are named after their classes. A pod with both is backed up without a snapshot.
 CLAIMS = "standard", "sized"
 KEYS = [f"default/{claim}" for claim in CLAIMS]

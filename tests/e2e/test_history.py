@@ -29,7 +29,7 @@ from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import Lan, state_directories
 from tests.support.hosts.system import System
 
-pytestmark = pytest.mark.timeout(2400)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(2400)]
 DATA_DISK = "/var/lib/data"
 WORKLOADS = ("alder", "birch", "cedar", "maple")
 #: Each container runs what appears in this file, once.

@@ -19,7 +19,7 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import Lan, state_directories
 from tests.support.hosts.system import System
 
-pytestmark = pytest.mark.timeout(2400)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(2400)]
 DISK = "/var/lib/disk"
 #: Includes a round of health checks, and the kubelet's polls.
 ROUND_SECONDS = problems.INTERVAL_SECONDS + 20

@@ -17,7 +17,7 @@ from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, need
 from tests.e2e.migration.upstream import BINARIES, UpstreamControlPlane
 from tests.support.hosts.host import Host
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_IMPORT"), pytest.mark.timeout(1200)]
 MANIFESTS = Path(__file__).with_name("migration")
 KUBECTL = Path("kubectl")
 #: These must be served exactly as by upstream. Newer releases add defaults to other kinds.

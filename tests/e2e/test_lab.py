@@ -21,7 +21,7 @@ from tests.e2e.cluster import ROOT, eventually, kubectls, need
 from tests.support.hosts.host import Host
 from tools.lab import machine
 
-pytestmark = pytest.mark.timeout(1500)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1500)]
 IN_NAMESPACES = os.environ.get("HOSTS") == "namespaces"
 SCRIPT = [sys.executable, "-m", "tools.lab"] if IN_NAMESPACES else [str(ROOT / "tools" / "lab" / "compose.sh")]
 LAB = os.environ.get("SKIFF_TEST_LAB", "workers")

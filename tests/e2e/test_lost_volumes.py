@@ -14,7 +14,7 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1800)]
 NAMESPACES = "x", "y"
 
 

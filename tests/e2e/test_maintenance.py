@@ -27,7 +27,7 @@ from tests.support.hosts.network import lan_hosts
 from tests.support.hosts.reboots import SIMULATED_BOOT, serving_reboots
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(3600)]
 
 
 @pytest.fixture(scope="module")

@@ -127,7 +127,7 @@ def test_network_policies(cluster: Cluster, newest: Kubectl, namespace: str, tmp
     Reader(cluster, newest.program, tmp_path, namespace).walk({"NetworkPolicies": [*commands(block)]})
 
 
-@pytest.mark.pages
+@pytest.mark.opt_in
 @pytest.mark.timeout(900)
 def test_the_introduction(cluster: Cluster, newest: Kubectl, tmp_path: Path) -> None:
     page_steps = steps("introduction")
@@ -173,7 +173,7 @@ ADDED = {
 }
 
 
-@pytest.mark.pages
+@pytest.mark.opt_in
 @pytest.mark.timeout(900)
 def test_charts_are_installed_upgraded_and_uninstalled(newest: Kubectl, namespace: str, tmp_path: Path) -> None:
     need(shutil.which("helm") is not None, "helm is missing")

@@ -25,7 +25,7 @@ from tests.support.hosts.network import Lan, lan_hosts
 from tests.support.outside_client import RequestStream, sending
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_PLANNED_STOP"), pytest.mark.timeout(3600)]
 EARLIER = Path(os.environ.get("SKIFF_TEST_PLANNED_STOP", ""), ".venv/bin/skiff")
 NET = "10.89.71"
 POWER_OFF_SECONDS = 10

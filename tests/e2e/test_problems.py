@@ -15,7 +15,7 @@ from tests.e2e.why_trial.manifests import claim, deployment, pod
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(900)]
 TOOLBOX = "skiff.local/toolbox:latest"
 POD_MEMORY = 600 * 1024**2
 

@@ -7,6 +7,7 @@ import pytest
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually
 from tests.e2e.worker import WORKER_IP, second_host
 
+pytestmark = pytest.mark.opt_in
 TOOLBOX = "--image=skiff.local/toolbox:latest", "--image-pull-policy=IfNotPresent"
 
 

@@ -10,6 +10,7 @@ import pytest
 from tests.e2e.cluster import ROOT, Cluster, Kubectl, eventually
 from tests.support.hosts.host import SKIFF
 
+pytestmark = pytest.mark.opt_in
 #: Prints the address of an HTTP proxy. It leads to a registry that needs a login and delays the first layer download.
 PROXY = """
 import asyncio, sys, time

@@ -31,7 +31,7 @@ from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(2400)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(2400)]
 #: Version 2 migrates the schema at its start, and version 1 refuses that schema.
 VERSIONS = {
     1: "psql -c 'create table if not exists orders (n int, price text)'; psql -c 'select price from orders limit 0'",

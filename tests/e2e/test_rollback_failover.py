@@ -17,7 +17,7 @@ from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
 #: It migrates older data, and exits after a moment if they are newer. It has no probe.
 SCRIPT = """
 [ -e /data/schema ] || echo 0 > /data/schema

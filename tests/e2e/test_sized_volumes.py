@@ -1,6 +1,6 @@
 """`make test SUITE=sized-volumes`: PostgreSQL in a `sized` volume, on a host whose disks lose unsynced data.
 
-The pods run the programs of the conda environment SKIFF_TEST_BACKUP. The tests share the cluster, and run in order.
+The pods run the programs of the conda environment SKIFF_TEST_TOOLS. The tests share the cluster, and run in order.
 """
 
 import json
@@ -24,7 +24,7 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import Lan, state_directories
 from tests.support.hosts.system import System
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(3600)]
 STATE, DISK = Path("/var/lib/skiff"), "/var/lib/disk"
 POOL = f"{DISK}/pool.img"
 REPOSITORY = "--repository=/var/log/repository", "--password-file=/var/log/password"

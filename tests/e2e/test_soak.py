@@ -1,7 +1,7 @@
 """`make chaos-node`: pods of many shapes come and go, while one service after the other is killed, ended or held up.
 
 Bystanders must feel nothing, no Job may do its work twice, workloads must reach their goals, and nothing may be left.
-SKIFF_TEST_SOAK says for how many seconds; SEED draws the same steps again, though not at the same moments.
+N says for how many seconds; SEED draws the same steps again, though not at the same moments.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ import pytest
 from tests.e2e.cluster import Cluster, Kubectl, eventually, is_ready
 from tests.e2e.test_self_healing import SERVICES, web
 
-SECONDS = int(os.environ["SKIFF_TEST_SOAK"])
+pytestmark = pytest.mark.opt_in
+SECONDS = int(os.environ.get("N") or 300)
 SEED = int(os.environ.get("SEED") or random.randrange(10**6))
 TOOLBOX = "skiff.local/toolbox:latest"
 IMAGE = {"image": TOOLBOX, "imagePullPolicy": "IfNotPresent"}

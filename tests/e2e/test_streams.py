@@ -21,8 +21,7 @@ import pytest
 from tests.e2e.cluster import Cluster, Kubectl, eventually, kubectls, need
 from tests.support.hosts.host import Host
 
-IS_LONG = bool(os.environ.get("SKIFF_TEST_STREAMS"))
-MEGABYTES = 300 if IS_LONG else 16
+MEGABYTES = int(os.environ.get("MEGABYTES") or 16)
 IMAGE = "--image=skiff.local/toolbox:latest"
 LOG_LINES = 60_000
 #: Port 9000 echoes, and appends a line after the client's end of file.
@@ -160,35 +159,40 @@ def checksum_of_head(file: Path, megabytes: int) -> str:
         return hashlib.sha256(opened.read(megabytes * 1_000_000)).hexdigest()
 
 
-if IS_LONG:
+@pytest.mark.opt_in
+def test_24_runs_and_a_large_one_with_a_fast_reader(client: Client, data: Path) -> None:
+    sizes = [10, 50] * 12 + [MEGABYTES]
+    expected = {size: (checksum_of_head(data, size), 0) for size in set(sizes)}
+    assert [size for size in sizes if consume(start_dd(client, size), pause=0) != expected[size]] == []
 
-    def test_24_runs_and_a_large_one_with_a_fast_reader(client: Client, data: Path) -> None:
-        sizes = [10, 50] * 12 + [MEGABYTES]
-        expected = {size: (checksum_of_head(data, size), 0) for size in set(sizes)}
-        assert [size for size in sizes if consume(start_dd(client, size), pause=0) != expected[size]] == []
 
-    def test_stalled_readers_lose_nothing_and_cost_little_memory(client: Client, data: Path) -> None:
-        """The small commands exit while their output is in one or another of the buffers on the way."""
-        pids = [client.cluster.pids()[name] for name in COMPONENTS]
-        before = [resident_megabytes(pid) for pid in pids]
-        processes = {size: start_dd(client, size) for size in (1, 4, 8, 12, 20, MEGABYTES)}
-        time.sleep(40)  # longer than the timeouts of closing connections, shorter than kubectl's own
-        growth = [resident_megabytes(pid) - earlier for pid, earlier in zip(pids, before, strict=True)]
-        results = {size: consume(process, pause=0) for size, process in processes.items()}
-        assert results == {size: (checksum_of_head(data, size), 0) for size in processes}
-        assert max(growth) < 20
+@pytest.mark.opt_in
+def test_stalled_readers_lose_nothing_and_cost_little_memory(client: Client, data: Path) -> None:
+    """The small commands exit while their output is in one or another of the buffers on the way."""
+    pids = [client.cluster.pids()[name] for name in COMPONENTS]
+    before = [resident_megabytes(pid) for pid in pids]
+    processes = {size: start_dd(client, size) for size in (1, 4, 8, 12, 20, MEGABYTES)}
+    time.sleep(40)  # longer than the timeouts of closing connections, shorter than kubectl's own
+    growth = [resident_megabytes(pid) - earlier for pid, earlier in zip(pids, before, strict=True)]
+    results = {size: consume(process, pause=0) for size, process in processes.items()}
+    assert results == {size: (checksum_of_head(data, size), 0) for size in processes}
+    assert max(growth) < 20
 
-    @pytest.mark.parametrize("client", ["websocket"], indirect=True)
-    def test_kubectls_heartbeat_survives_a_very_slow_reader(client: Client, data: Path) -> None:
-        assert consume(start_dd(client, 5), pause=1.0) == (checksum_of_head(data, 5), 0)
 
-    @pytest.mark.parametrize("component", COMPONENTS)
-    def test_a_killed_component_is_a_failure(client: Client, admin: Kubectl, component: str) -> None:
-        processes = [client.start("exec", "server", "--", "sh", "-c", "echo begun; sleep 600")]
-        if component != "cri_shim":
-            processes.append(client.start("logs", "-f", "--tail=1", "server"))
-        assert all(process.stdout.readline() for process in processes)
-        os.kill(eventually(lambda: client.cluster.pids()[component], "it is ready"), signal.SIGKILL)
-        codes = [consume(process)[1] for process in processes]
-        eventually(lambda: admin("exec", "-n", "streams", "server", "--", "true"), "exec works again")
-        assert 0 not in codes
+@pytest.mark.opt_in
+@pytest.mark.parametrize("client", ["websocket"], indirect=True)
+def test_kubectls_heartbeat_survives_a_very_slow_reader(client: Client, data: Path) -> None:
+    assert consume(start_dd(client, 5), pause=1.0) == (checksum_of_head(data, 5), 0)
+
+
+@pytest.mark.opt_in
+@pytest.mark.parametrize("component", COMPONENTS)
+def test_a_killed_component_is_a_failure(client: Client, admin: Kubectl, component: str) -> None:
+    processes = [client.start("exec", "server", "--", "sh", "-c", "echo begun; sleep 600")]
+    if component != "cri_shim":
+        processes.append(client.start("logs", "-f", "--tail=1", "server"))
+    assert all(process.stdout.readline() for process in processes)
+    os.kill(eventually(lambda: client.cluster.pids()[component], "it is ready"), signal.SIGKILL)
+    codes = [consume(process)[1] for process in processes]
+    eventually(lambda: admin("exec", "-n", "streams", "server", "--", "true"), "exec works again")
+    assert 0 not in codes

@@ -10,6 +10,7 @@ import yaml
 from tests.e2e.cluster import NODE_IP, ROOT, Cluster, Kubectl, eventually
 from tests.e2e.software.images import copy_with_libraries, load
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_TRAEFIK")
 APPLICATION = """
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -14,6 +14,7 @@ import pytest
 from tests.e2e.cluster import Kubectl, eventually
 from tests.support.fake_nas import fake_nas
 
+pytestmark = pytest.mark.opt_in
 #: The container exits when /tmp/exit appears.
 SCRIPT = "echo started; until [ -e /tmp/exit ]; do sleep 1; done"
 

@@ -27,6 +27,7 @@ from tests.support.backup_commands import subcommand
 from tests.support.hosts.host import SKIFF
 from tests.support.restic_repository import create_repository
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_UPGRADE")
 FROM = Path(os.environ.get("SKIFF_TEST_UPGRADE", ""))
 
 

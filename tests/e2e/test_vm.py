@@ -20,6 +20,7 @@ from tests.e2e.test_self_healing import ready_pods, web
 from tests.e2e.virtual_machine import Machine
 from tests.support.device_plugin import DevicePlugin
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_VM")
 MARKER_POD = Path(__file__).parents[1] / "installation/boot-pods.yaml"
 LIMITED = """
 apiVersion: v1

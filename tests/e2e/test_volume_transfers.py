@@ -1,6 +1,6 @@
 """`make test SUITE=volume-transfers`: PostgreSQL under pgbench is migrated, drained and failed over on three nodes.
 
-The pods run the programs of the conda environment SKIFF_TEST_BACKUP. The tests share the cluster, and run in order.
+The pods run the programs of the conda environment SKIFF_TEST_TOOLS. The tests share the cluster, and run in order.
 SKIFF_TEST_CLASS=sized gives the workers pools, and the application volumes in them.
 """
 
@@ -26,7 +26,7 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(1800)]
 CLAIM = "default/data-app-0"
 STORAGE_CLASS = os.environ.get("SKIFF_TEST_CLASS") or "standard"
 POSTGRES = """

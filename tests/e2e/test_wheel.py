@@ -13,6 +13,7 @@ import pytest
 
 from tests.e2e.cluster import NODE_IP, ROOT, Cluster, eventually
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_WHEEL")
 #: The directory of the environment's programs.
 PROGRAMS = Path(os.environ.get("SKIFF_TEST_WHEEL", ""))
 

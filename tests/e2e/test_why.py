@@ -25,6 +25,7 @@ import yaml
 from tests.e2e.cluster import Cluster, Kubectl, kubectls
 from tests.support.waiting import TIMEOUT_FACTOR
 
+pytestmark = pytest.mark.opt_in
 log = logging.getLogger(__name__)
 CASES = sorted(Path(__file__).with_name("why").glob("*.yaml"))
 #: This many cases are started in advance, since most need some seconds to fail.

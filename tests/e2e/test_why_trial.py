@@ -17,6 +17,7 @@ from tests.e2e.why_trial.applications import ALL_READY, HEALTHY, NOT_READY
 from tests.e2e.why_trial.manifests import load_images
 from tests.support.waiting import TIMEOUT_FACTOR
 
+pytestmark = pytest.mark.opt_in
 BATCH = 10
 SETTLE_SECONDS = 90
 MIN_NAMED = 24

@@ -22,7 +22,7 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1800)]
 PASSWORD = "correct horse"
 #: Responds to the first call with a message of 8 MB, which has eight million values.
 HOSTILE_AGENT = """import socket, msgspec

@@ -52,7 +52,7 @@ for mode in "${@:-pinned}"; do
   case $mode in
     cluster)
       install_pinned "${wheel}[cluster]"
-      SKIFF_TEST_WHEEL="$venv/bin" .venv/bin/python -m pytest -q -o faulthandler_timeout=0 tests/e2e/test_wheel.py
+      SKIFF_TEST_WHEEL="$venv/bin" .venv/bin/python -m pytest -q -m opt_in -o faulthandler_timeout=0 tests/e2e/test_wheel.py
       ;;
     pinned)
       install_pinned "$wheel" kopf pytest

@@ -27,7 +27,11 @@ from tests.support.restic_repository import create_repository
 from tests.unit.skiff.backup.fakes import persistent_volume
 from tests.unit.skiff.backup.local_cluster import LocalCluster
 
-pytestmark = [pytest.mark.skipif(not shutil.which("restic"), reason="needs restic"), pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("restic"), reason="needs restic"),
+    pytest.mark.timeout(300),
+]
 OLD, NEW = "old-marker", "new-marker"
 STRONG, CHEAP = (32_768, 8, 3), (256, 1, 1)
 
@@ -76,7 +80,7 @@ class Site(LocalCluster):
 
 @pytest.fixture
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
-    if "SKIFF_TEST_BACKUP" not in os.environ:  # confining each command would triple the time
+    if "SKIFF_TEST_TOOLS" not in os.environ:  # confining each command would triple the time
         monkeypatch.setattr(volume_access, "_cannot_have_tenants", lambda: True)
     return Site(tmp_path, monkeypatch)
 

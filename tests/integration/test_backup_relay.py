@@ -76,6 +76,7 @@ def post(gateway: Gateway, kind: str, content: bytes) -> int:
     return gateway.handle(StorageRequest(0, "POST", f"/{kind}/{hashlib.sha256(content).hexdigest()}"), content)[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["directory", "rest", "rclone"])
 def test_two_backups_pass_restics_check_and_restore(
     backend: str, storage: Path, tmp_path: Path, request: pytest.FixtureRequest
@@ -99,6 +100,7 @@ def test_two_backups_pass_restics_check_and_restore(
     subprocess.run(["diff", "-r", source, tmp_path / "restored"], check=True)
 
 
+@pytest.mark.slow
 def test_a_node_can_change_nothing_that_earlier_backups_need(storage: Path, tmp_path: Path) -> None:
     restic = open_restic(storage)
     restic.backup(tmp_path / "source", ["volume"], "w", ["earlier"])
@@ -127,6 +129,7 @@ def test_a_node_can_change_nothing_that_earlier_backups_need(storage: Path, tmp_
     assert files_of(storage) == before
 
 
+@pytest.mark.slow
 def test_an_interrupted_upload_is_continued(storage: Path, tmp_path: Path) -> None:
     restic = open_restic(storage)
     restic.backup(tmp_path / "source", ["volume"], "w", [])
@@ -139,6 +142,7 @@ def test_an_interrupted_upload_is_continued(storage: Path, tmp_path: Path) -> No
     assert sum(map(len, files_of(storage).values())) < 4 << 20
 
 
+@pytest.mark.slow
 def test_other_users_of_the_worker_are_kept_out(storage: Path) -> None:
     def get(url: str) -> list[int]:
         url = url.removeprefix("rest:") + "config"
@@ -168,6 +172,7 @@ def test_a_directory_is_neither_left_by_a_link_nor_filled(
         assert (post(gateway, "locks", content), "to spare" in gateway.error) == (500, True)
 
 
+@pytest.mark.slow
 def test_storage_that_forbids_deletion_fails_an_expiry_in_one_line(append_only: str, tmp_path: Path) -> None:
     restic = open_restic(append_only)
     snapshot, _ = restic.backup(tmp_path / "source", ["volume"], "a", [])
@@ -191,6 +196,7 @@ def test_s3_locations(location: str, endpoint: str | None, region: str | None) -
     assert (options.get("RCLONE_S3_ENDPOINT"), options.get("RCLONE_S3_REGION")) == (endpoint, region)
 
 
+@pytest.mark.slow
 def test_the_lock_of_a_running_restic_with_the_same_cache_is_not_stale(storage: Path, tmp_path: Path) -> None:
     agent, coordinator = (open_restic(storage, tmp_path / "cache") for _ in range(2))
     snapshot, _ = agent.backup(tmp_path / "source", ["volume"], "a", [])
@@ -208,6 +214,7 @@ def test_the_lock_of_a_running_restic_with_the_same_cache_is_not_stale(storage: 
     assert not path.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clock_offset", [-86_400, 0, 86_400])
 def test_a_nodes_lock_holds_exactly_as_long_as_its_coordinator_lives(
     storage: Path, tmp_path: Path, clock_offset: int
@@ -248,6 +255,7 @@ def test_a_node_finds_its_lock_until_it_is_removed(storage: Path, monkeypatch: p
         assert request("GET") == (200, b"[]"), "a prune may have run since"
 
 
+@pytest.mark.slow
 def test_snapshots_must_be_well_formed_and_small_in_sum(storage: Path) -> None:
     def add(**fields: object) -> int:
         snapshot = {"time": "2026-01-02T03:04:05.6+01:00", "tree": "a" * 64, "tags": [TAG]} | fields
@@ -269,6 +277,7 @@ def test_an_unreadable_listing_is_a_failure_of_that_repository(monkeypatch: pyte
         open_restic("rest:worker").snapshots()
 
 
+@pytest.mark.slow
 def test_restic_may_repeat_an_upload_whose_response_was_late(storage: Path, tmp_path: Path) -> None:
     restic = open_restic(storage)
     restic.backup(tmp_path / "source", ["volume"], "w", [TAG])
@@ -301,6 +310,7 @@ def test_a_long_listing_is_awaited_if_the_storage_responds(storage: Path, monkey
         open_restic(storage).snapshots()
 
 
+@pytest.mark.slow
 def test_a_tenants_file_names_do_not_count_towards_the_nodes_limit(
     storage: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -27,6 +27,7 @@ def test_ctrl_c_stops_starting_server_with_short_message() -> None:
     assert not [pid for pid in started if Path(f"/proc/{pid}").exists()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", ["requests", "scenarios"])
 def test_ctrl_c_stops_comparison_without_traceback(part: str) -> None:
     command = ["env", "--default-signal=INT", sys.executable, "-m", "tools.compare", f"--only={part}", "--n=77"]

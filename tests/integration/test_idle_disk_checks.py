@@ -17,7 +17,7 @@ from skiff.node.host import idle_disks, storage_checks
 from tests.support.hosts.block_io import BlockIo, block_io, drop_cached_blocks
 from tests.support.manual_clock import ManualClock
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 
 
 class Node:

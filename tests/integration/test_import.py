@@ -67,6 +67,7 @@ def context(tmp_path: Path) -> Iterator[cluster_import.ImportContext]:
         )
 
 
+@pytest.mark.slow
 def test_an_import_survives_an_interrupted_move_and_is_never_overwritten(
     context: cluster_import.ImportContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:

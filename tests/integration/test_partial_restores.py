@@ -25,6 +25,7 @@ from tests.support.restic_repository import flip_bit
 from tests.unit.skiff.backup.fakes import persistent_volume
 from tests.unit.skiff.backup.test_capture import pod
 
+pytestmark = pytest.mark.slow
 __all__ = ["node"]
 
 

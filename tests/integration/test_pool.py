@@ -30,7 +30,7 @@ from skiff.storage.repository_keys import read_or_create
 from tests.support.file_trees import describe
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 NODE = ClusterSettings(node_name="a", pool_size="1Gi")
 A, B, C = "pvc-a", "pvc-b", "pvc-c"
 

@@ -27,7 +27,7 @@ from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.test_volumes import Unmounted
 
 __all__ = ["directory_on_disk", "layout", "pool"]
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 NODE = "/api/v1/nodes/n"
 
 

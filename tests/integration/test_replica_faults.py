@@ -27,7 +27,7 @@ from tests.support.local_transfers import SETTLE_SECONDS, LocalTransfers
 from tests.support.loop_disks import LoopDisk
 from tests.support.storage_agents import copy_tree, describe_tree
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.timeout(1800)]
 VOLUMES = "pvc-1", "pvc-2"
 STEPS = (
     "pwrite",

@@ -65,6 +65,7 @@ def test_a_process_whose_main_thread_has_exited(tmp_path: Path) -> None:
         assert opened.stat().st_ino in pause.opened_by([process.pid], lambda: None)
 
 
+@pytest.mark.slow
 def test_a_copy_waits_for_a_write_that_outlasts_its_timestamp(
     site: LocalTransfers, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -51,6 +51,7 @@ def write_around_pauses(site: LocalTransfers, application: RandomApplication) ->
     return states
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_a_replica(site: LocalTransfers, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(outgoing_delta, "MAX_ITEMS", (4, 1000)[seed % 2])
@@ -91,6 +92,7 @@ def restore(copy: Path, staged: StagedChanges) -> object:
     return describe_tree(staged.directory / FILES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_backup(site: LocalTransfers, seed: int) -> None:
     with closing(RandomApplication(site.live, seed)) as application:

@@ -97,6 +97,7 @@ async def test_each_file_is_compared_now_and_then(site: LocalTransfers, monkeypa
     assert describe_tree(site.replica) == describe_tree(site.live)
 
 
+@pytest.mark.slow
 async def test_a_file_that_rots_at_the_source_survives_beside_the_replica(
     site: LocalTransfers, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -190,6 +191,7 @@ async def test_a_first_copy_that_is_not_continued_expires(site: LocalTransfers) 
     assert not site.copies.partial.exists()
 
 
+@pytest.mark.slow
 async def test_changes_that_exceed_the_memory_leave_the_replica_alone(
     site: LocalTransfers, monkeypatch: pytest.MonkeyPatch
 ) -> None:

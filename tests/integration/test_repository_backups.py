@@ -41,6 +41,7 @@ from tests.support.restic_repository import create_repository, flip_bit
 from tests.unit.skiff.backup.local_cluster import LocalCluster
 from tests.unit.skiff.backup.test_capture import pod
 
+pytestmark = pytest.mark.slow
 PASSWORD = "secret"
 
 
@@ -93,7 +94,7 @@ def node(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPat
     if not shutil.which("restic"):
         pytest.skip("needs restic")
     node = Node(tmp_path_factory.mktemp("a"), monkeypatch)
-    if "SKIFF_TEST_BACKUP" not in os.environ:  # confining each command would triple the time
+    if "SKIFF_TEST_TOOLS" not in os.environ:  # confining each command would triple the time
         monkeypatch.setattr(volume_access, "_cannot_have_tenants", lambda: True)
     monkeypatch.setattr(scan, "SETTLE_NS", 0)
     monkeypatch.setattr(teardown, "stop_node", lambda *_: None)

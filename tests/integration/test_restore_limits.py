@@ -24,7 +24,7 @@ from skiff.storage.agent.volumes import Session
 from tests.support.restic_repository import create_repository
 from tests.support.storage_agents import StorageHost
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")]
+pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")]
 PASSWORD = f"skiff-worker:w:{'0' * 64}"
 DISK_BYTES, DISK_INODES = 20 << 20, 2000
 #: These fit on the disk, but not above its reserve.

@@ -30,7 +30,7 @@ from tests.e2e.cluster import need
 from tests.support.waiting import until
 from tests.unit.skiff.node.test_supervisor import state, supervisor
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 
 
 @pytest.fixture

@@ -41,6 +41,7 @@ def test_the_id_of_a_saved_image_is_found_by_its_short_name(tmp_path: Path) -> N
     assert images.saved_ids(restic, snapshot, ["web", "web:2", "not valid"]) == {("web", image_id)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fits", [True, False])
 def test_verification_names_the_images_that_cannot_be_loaded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fits: bool

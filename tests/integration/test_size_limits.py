@@ -101,6 +101,7 @@ def little_memory() -> Iterator[None]:
 CHALLENGE = response(b"", 'WWW-Authenticate: Bearer realm="SELF/token"', status=401)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [(), (CHALLENGE,)], ids=["manifest", "token"])
 async def test_registry_documents(first: tuple[bytes, ...]) -> None:
     async with registry(*first, response(spaces(), GZIP)) as client:

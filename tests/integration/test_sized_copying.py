@@ -27,7 +27,7 @@ from tests.integration.test_volume_copying import VOLUME, fill
 from tests.support.file_operations import overwrite
 from tests.support.storage_agents import StorageHost, describe_tree
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 CLAIM = ClaimRecord("shop", "data", "256Mi", "sized", is_sized=True)
 Hosts = tuple[StorageHost, StorageHost]
 

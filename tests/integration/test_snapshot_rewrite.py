@@ -28,6 +28,7 @@ from tests.integration.components import launch
 from tests.integration.etcd_raft.test_cluster_backup import START_SECONDS, query_datastore, read, running, skiff
 from tests.integration.ports import free_ports
 
+pytestmark = pytest.mark.slow
 DEFAULT = "/api/v1/namespaces/default"
 SETTINGS = "/api/v1/namespaces/kube-system/configmaps"
 KEPT, DELETED = "kept00.0123456789abcdef", "gone00.0123456789abcdef"

@@ -147,6 +147,7 @@ def test_credential_files_are_available(volumes: Path, stub: Stub, monkeypatch: 
     assert repository(volumes.parent, "s3:https://localhost/b").backup(volumes, [], "a", [])[1] == "marker"
 
 
+@pytest.mark.slow
 def test_real_programs_preserve_everything(volumes: Path, tmp_path: Path) -> None:
     file = volumes / "pvc-a/large"
     file.write_bytes(os.urandom(20 << 20))
@@ -167,6 +168,7 @@ def test_real_programs_preserve_everything(volumes: Path, tmp_path: Path) -> Non
     assert describe(tmp_path / "restored/pvc-a") == describe(tmp_path / "copy") == describe(volumes / "pvc-a")
 
 
+@pytest.mark.slow
 def test_only_our_own_dead_lock_is_removed(volumes: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restic, "LOCK_ATTEMPTS", 2)
     monkeypatch.setattr(restic, "LOCK_PAUSE_SECONDS", 0)
@@ -211,6 +213,7 @@ os._exit(main())"""
     assert result.stderr.partition(":")[0] == output
 
 
+@pytest.mark.slow
 def test_a_volume_that_is_a_device_is_not_restored(volumes: Path, tmp_path: Path) -> None:
     os.mknod(volumes / "pvc-c", stat.S_IFBLK, os.makedev(60, 0))  # reserved for local use, so it has no driver
     store = repository(tmp_path)

@@ -27,7 +27,7 @@ from skiff.storage.copying import GroupCopy
 from tests.support.file_operations import ACL, NET_BIND_SERVICE
 from tests.support.storage_agents import StorageHost, describe_tree
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 VOLUME = "pvc-1"
 
 

@@ -41,7 +41,7 @@ from skiff.storage.relay.session import relay
 from tests.support.restic_repository import create_repository
 from tests.support.storage_agents import StorageHost
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")]
+pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")]
 MIB, TAG = 1 << 20, "skiff-run=1"
 DISK_BYTES, DISK_INODES = 100 * MIB, 1000
 

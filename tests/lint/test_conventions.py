@@ -87,6 +87,7 @@ def length_without_docstring(function: ast.FunctionDef | ast.AsyncFunctionDef) -
     return length
 
 
+@pytest.mark.slow
 def test_sources_contain_no_control_characters() -> None:
     """An escape such as click's `\\b` becomes one when a tool writes the text of a docstring back."""
     violations = [
@@ -97,6 +98,7 @@ def test_sources_contain_no_control_characters() -> None:
     assert not violations, f"write the escape instead of the character in {', '.join(violations)}"
 
 
+@pytest.mark.slow
 def test_functions_stay_within_the_budget() -> None:
     long = [
         f"{path.relative_to(ROOT)}:{f.lineno} {f.name} {length_without_docstring(f)}"
@@ -232,6 +234,7 @@ def test_files_mentioned_in_prose_exist() -> None:
     assert not missing, missing
 
 
+@pytest.mark.slow
 def test_no_function_writes_to_its_class() -> None:
     """Each such write makes Python forget where the attributes of the class and its subclasses are."""
     violations = [

@@ -2,8 +2,12 @@
 
 import re
 
+import pytest
+
 from tests.hostile.inventory import ENDPOINTS, GUARDED, UNGUARDED
 from tests.lint.test_conventions import ROOT, sources, text_of
+
+pytestmark = pytest.mark.slow
 
 
 def occurrences(pattern: str) -> dict[str, int]:

@@ -41,6 +41,7 @@ def prose_and_code(path: Path) -> tuple[str, str]:
     return " ".join(map(str.strip, prose)), "\n".join(lines)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mention", "use"),
     # A name may be an API value, which the code has as a string. What is raised must be an identifier.

@@ -12,6 +12,7 @@ from tools.reference import benchmarks
 from tools.reference.pages import PAGES, VARIABLES, render, render_config_schema, walk_commands
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PAGES)
 def test_page_is_current(name: str) -> None:
     is_current = (ROOT / "docs" / name).read_text() == render(name)

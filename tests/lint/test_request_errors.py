@@ -2,7 +2,11 @@
 
 import ast
 
+import pytest
+
 from tests.lint.test_conventions import ROOT, tracked
+
+pytestmark = pytest.mark.slow
 
 
 def early_calls(source: str) -> list[int]:

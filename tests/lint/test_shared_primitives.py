@@ -8,6 +8,7 @@ import pytest
 
 from tests.lint.test_conventions import ROOT, ast_nodes, sources
 
+pytestmark = pytest.mark.slow
 #: These run on behalf of a user's tests, in temporary directories. `skiff.testing` imports only the standard library.
 NOT_ON_NODES = ("skiff/testing/", "skiff/learn/", "simcluster/")
 STARTS_PYTHON = {

@@ -64,6 +64,7 @@ def violations(nodes: Iterable[ast.AST]) -> Iterator[ast.expr]:
                 yield node
 
 
+@pytest.mark.slow
 def test_python_code_uses_the_builder() -> None:
     found = [f"{path.relative_to(ROOT)}:{node.lineno}" for path in sources() for node in violations(ast_nodes(path))]
     assert not found, "pass the values as arguments of shell_command"

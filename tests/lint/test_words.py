@@ -7,6 +7,8 @@ import itertools
 import re
 from collections.abc import Iterator
 
+import pytest
+
 from tests.lint.test_conventions import ROOT, tracked
 
 #: A line of code, and below it, with the same indentation, a string that begins with text: such a file is parsed.
@@ -33,6 +35,7 @@ def test_names_are_explained_above_them() -> None:
     assert not violations, "write a `#:` comment above the name instead of a string below it:\n" + "\n".join(violations)
 
 
+@pytest.mark.slow
 def test_no_explanation_begins_with_of() -> None:
     """Readers would have to guess what is meant: the name, the size, the time."""
     violations = [

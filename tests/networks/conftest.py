@@ -9,8 +9,6 @@ import pytest
 from tests.e2e.cluster import kubectls, need
 from tests.networks.topology import Topology
 
-collect_ignore_glob = [] if os.environ.get("SKIFF_TEST_NETWORKS") else ["test_*.py"]
-
 
 @pytest.fixture
 def net(request: pytest.FixtureRequest) -> Iterator[Topology]:

@@ -5,8 +5,11 @@ from __future__ import annotations
 import random
 from itertools import islice
 
+import pytest
+
 from tests.odd import memory, objects
 
+pytestmark = pytest.mark.slow
 COUNT, SEED = 400, 5
 
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.odd import target_clusters
 from tests.odd.__main__ import batch
 from tests.odd.hunt import Hunt
 
+pytestmark = pytest.mark.slow
 COUNT, SEED = 60, 2
 
 

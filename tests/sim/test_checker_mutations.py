@@ -29,6 +29,7 @@ from tests.sim.disk import SimulatedDisk, SimulatedFile
 from tests.sim.storms import Storm
 from tests.sim.test_cluster import SEEDS, storm
 
+pytestmark = pytest.mark.slow
 Mistake = Callable[[pytest.MonkeyPatch], None]
 
 

@@ -128,6 +128,7 @@ def storm(seed: int, changes_members: bool) -> World:
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", range(BATCHES))
 @pytest.mark.timeout(0)
 def test_invariants_hold_under_faults(batch: int) -> None:

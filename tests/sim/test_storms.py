@@ -12,6 +12,7 @@ from tests.sim.stack import Stack
 from tests.sim.storms import Storm
 from tests.sim.test_cluster import ONLY, SEEDS
 
+pytestmark = pytest.mark.slow
 BATCHES = 10
 #: A run of the whole store takes five times as long as one of the replicas.
 SHARE = 3

@@ -1,7 +1,7 @@
 """Compares the downtime that a migration adds to a plain restart with the time of a full transfer. Needs root.
 
 PostgreSQL runs under pgbench on one of two workers, beside 2 GB of unchanged random files. Downtime is the longest gap
-between two commits. SKIFF_TEST_BACKUP names a conda environment with PostgreSQL. SKIFF_TEST_CLASS=sized uses pools.
+between two commits. SKIFF_TEST_TOOLS names a conda environment with PostgreSQL. SKIFF_TEST_CLASS=sized uses pools.
 """
 
 import argparse

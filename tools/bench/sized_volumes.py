@@ -1,6 +1,6 @@
 """Compares pgbench in a `sized` volume with pgbench in a `standard` one, on the same disk. Needs root.
 
-Both run in pods of one node, in alternating rounds. SKIFF_TEST_BACKUP names a conda environment with PostgreSQL.
+Both run in pods of one node, in alternating rounds. SKIFF_TEST_TOOLS names a conda environment with PostgreSQL.
 """
 
 import argparse

@@ -19,7 +19,7 @@ from tools.gate.suites import Suite
 REPORTS = Path("build/test-reports")
 PRELUDE = """set -eo pipefail
 python() { "$GATE_PYTHON" "$@"; }
-pytest() { python -m pytest -q --junitxml="$REPORTS/$RANDOM$RANDOM.xml" $GATE_FLAGS ${ONLY:+-k "$ONLY"} "$@"; }
+pytest() { python -m pytest -q -m "" --junitxml="$REPORTS/$RANDOM$RANDOM.xml" $GATE_FLAGS ${ONLY:+-k "$ONLY"} "$@"; }
 """
 #: An unattended suite is interrupted after this many times its usual duration, but not before the minimum.
 #: The minimum allows for a slow and busy host. Most hangs end much earlier, at the time limit of their test.
@@ -37,6 +37,7 @@ def _environment(suite: Suite) -> dict[str, str]:
     inherited.pop("PYTHONDONTWRITEBYTECODE", None)
     return inherited | {
         "TOOLS": tools,
+        **({"SKIFF_TEST_TOOLS": tools} if suite.conda else {}),
         # The first directory is that of `deploy/setup/kubectl.sh`.
         "PATH": f"{sys.prefix}/kubectl:" + os.environ["PATH"] + (f":{tools}/bin" if suite.conda else ""),
         "REPORTS": str((REPORTS / suite.name).absolute()),

@@ -10,6 +10,7 @@ from tests.chaos.lifecycle.steps import DISRUPTIONS, PHASES, generate, kinds, pa
 from tests.e2e.cluster import ROOT, need
 
 
+@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(

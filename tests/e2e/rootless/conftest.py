@@ -21,7 +21,7 @@ def host_and_user() -> Iterator[tuple[Host, User]]:
         with single_guest(GuestSpec(shared=[ROOT / "deploy/samples"]), ADDRESS.rpartition(".")[0]) as guest:
             user = User(guest.command, f"/home/{NAME}", "/usr/bin", in_login=guest.login_command)
             guest.sh("test -e /proc/sys/net/bridge || modprobe br_netfilter")  # as docs/rootless.md says
-            with open(f"{os.environ['SKIFF_TEST_BACKUP']}/bin/docker-compose", "rb") as program:
+            with open(f"{os.environ['SKIFF_TEST_TOOLS']}/bin/docker-compose", "rb") as program:
                 install = guest.command("sh", "-ec", "cd /usr/bin; cat > docker-compose; chmod 755 docker-compose")
                 subprocess.run(install, stdin=program, check=True)
             yield guest, user

@@ -21,9 +21,6 @@ from tests.e2e.software.trial import Trial
 SOURCES = os.environ.get("SKIFF_TEST_SOFTWARE", "")
 #: What the default suite runs: little, and from Debian and PyPI.
 SHORT = "test_short.py"
-collect_ignore = (
-    [] if SOURCES else [path.name for path in Path(__file__).parent.glob("test_*.py") if path.name != SHORT]
-)
 log = logging.getLogger(__name__)
 _rows: list[str] = []
 

@@ -8,12 +8,14 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from tests.e2e.cluster import eventually
 from tests.e2e.software.images import PYTHON, debian, python, run, version
 from tests.e2e.software.trial import Trial
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_SOFTWARE")
 NUMBERS = itertools.count(1)
 
 

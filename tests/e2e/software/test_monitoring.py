@@ -8,12 +8,14 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
+import pytest
 import yaml
 
 from tests.e2e.cluster import ROOT, eventually
 from tests.e2e.software.images import CONDA, conda, debian, version
 from tests.e2e.software.trial import Object, Trial, documents
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_SOFTWARE")
 PROMETHEUS = """
 apiVersion: apps/v1
 kind: Deployment

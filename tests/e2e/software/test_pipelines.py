@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import re
 
+import pytest
 import yaml
 
 from tests.e2e.cluster import eventually
 from tests.e2e.software.images import debian
 from tests.e2e.software.trial import Trial, documents
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_SOFTWARE")
 HELLO = """
 apiVersion: tekton.dev/v1
 kind: Task

@@ -7,6 +7,7 @@ import functools
 import re
 import sys
 
+import pytest
 import yaml
 
 from tests.e2e.cluster import eventually
@@ -14,6 +15,7 @@ from tests.e2e.software.images import CONDA, PYTHON, conda, debian, python, run,
 from tests.e2e.software.trial import Trial
 from tests.support.waiting import TIMEOUT_FACTOR
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_SOFTWARE")
 CLUSTER = """
 apiVersion: kubernetes.dask.org/v1
 kind: DaskCluster

@@ -6,9 +6,12 @@ import re
 from collections import Counter
 from functools import partial
 
+import pytest
+
 from tests.e2e.cluster import NODE_IP, eventually
 from tests.e2e.software.trial import Object, Trial, documents
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_SOFTWARE")
 #: Each of Knative's two Gateways is one of skiff's.
 GATEWAY = """
 apiVersion: gateway.networking.k8s.io/v1

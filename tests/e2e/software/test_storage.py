@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.cluster import eventually
 from tests.e2e.software.trial import Trial
+
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_SOFTWARE")
 
 
 def test_local_path_provisioner(trial: Trial) -> None:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 from functools import partial
 
+import pytest
 import yaml
 
 from tests.e2e.cluster import NODE_IP, ROOT, eventually
 from tests.e2e.software.trial import Trial
 from tests.support.hosts.host import network_host
 
+pytestmark = pytest.mark.opt_in("SKIFF_TEST_SOFTWARE")
 ROUTE = """
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -262,6 +262,7 @@ def joined(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
         yield server
 
 
+@pytest.mark.slow
 async def test_requests_are_proxied_to_kubelet(joined: ApiServer) -> None:
     pki = joined.certificates.directory
     joined.certificates.authority.issue("kubelet", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(
@@ -306,6 +307,7 @@ async def _logs_in_messages(server: ApiServer, protocol: str) -> list[bytes | st
         return [message async for message in near]
 
 
+@pytest.mark.slow
 async def test_a_watch_over_a_websocket(joined: ApiServer) -> None:
     url = joined.url.replace("https", "wss") + "/api/v1/namespaces?watch=1&timeoutSeconds=1"
     async with connect(url, ssl=joined.tls(), server_hostname="localhost") as near:

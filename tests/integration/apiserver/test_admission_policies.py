@@ -26,6 +26,7 @@ from tests.integration.components import caught_up
 __all__ = ["maps"]
 
 
+@pytest.mark.slow
 def test_match_conditions_of_webhooks(api: httpx.Client, namespace: str, maps: str) -> None:
     conditions = [
         {"name": "not-mine", "expression": "object.metadata.name != 'mine'"},

@@ -70,6 +70,7 @@ def marked(name: str, **more: str) -> dict[str, str]:
     return {"audit-id": name, **more}
 
 
+@pytest.mark.slow
 def test_event_records_user_request_and_result(audit_log: Log, client: httpx.Client) -> None:
     body = {"metadata": {"name": "audited-1"}, "stringData": {"password": "hunter2"}}
     headers = marked("create-secret", **{"user-agent": "probe/1", "x-forwarded-for": "192.0.2.7, nonsense"})
@@ -237,6 +238,7 @@ def test_admission_leaves_annotations(audit_log: Log, client: httpx.Client) -> N
     assert violations.startswith('would violate PodSecurity "restricted:latest": allowPrivilegeEscalation')
 
 
+@pytest.mark.slow
 def test_dashboard_diagnostics_are_audited_as_the_user(audit_log: Log, client: httpx.Client) -> None:
     query = {"query": "allocation", "name": "diagnosed"}
     client.post("/ui/diagnostics", json=query, headers={"impersonate-user": "bob"}, timeout=60)

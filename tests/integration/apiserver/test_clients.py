@@ -20,7 +20,7 @@ from tests.integration.components import ApiServer
 #: The number of objects in the bulk apply; kubectl needs half a minute for 200.
 RELEASE = int(os.environ.get("RELEASE_SIZE") or 20)
 # Kr8s warns if the server's version is not one that its authors tried.
-pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Kubernetes version")]
 Run = Callable[..., subprocess.CompletedProcess[str]]
 
 

@@ -156,6 +156,7 @@ def test_storage_version_defaults_apply_across_versions(
     assert response["spec"] == api.get(f"{new}/a").json()["spec"] == {"schedule": "1", "color": "red"}
 
 
+@pytest.mark.slow
 def test_field_ownership_survives_conversion(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:
     group = establish(api, converted(hook))
 
@@ -178,6 +179,7 @@ def test_field_ownership_survives_conversion(api: httpx.Client, namespace: str, 
     assert (written.status_code, written.json()["spec"]["color"]) == (200, "blue")
 
 
+@pytest.mark.slow
 def test_webhook_error_is_quoted(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:
     group = establish(api, converted(hook))
     old, new = collection(group, namespace), collection(group, namespace, "v2")
@@ -195,6 +197,7 @@ def test_webhook_error_is_quoted(api: httpx.Client, namespace: str, hook: Conver
     assert api.get(f"{new}/a").json()["spec"] == {"schedule": "1"}
 
 
+@pytest.mark.slow
 def test_an_object_that_cannot_be_converted_hinders_no_request_for_another(
     api: httpx.Client, namespace: str, hook: ConversionWebhook
 ) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 
 from tests.integration.apiserver.crd_helpers import (
     APPLY,
@@ -358,6 +359,7 @@ def test_a_number_too_large_for_its_column_stops_nothing(api: httpx.Client, name
         assert json.loads(next(watch.iter_lines()))["object"]["rows"][0]["cells"] == ["a", None]
 
 
+@pytest.mark.slow
 def test_discovery_and_openapi_include_crds(api: httpx.Client) -> None:
     before = api.get("/apis", headers=AGGREGATED).headers["etag"]
     index_before = api.get("/openapi/v3").json()["paths"]
@@ -380,6 +382,7 @@ def test_discovery_and_openapi_include_crds(api: httpx.Client) -> None:
     assert f"/apis/{group}/v1/namespaces/{{namespace}}/crontabs/{{name}}/scale" in whole["paths"]
 
 
+@pytest.mark.slow
 def test_another_apiserver_serves_a_kind_at_once(
     tmp_path: Path, shared_store: Store, encryption: str, server: ApiServer, api: httpx.Client
 ) -> None:

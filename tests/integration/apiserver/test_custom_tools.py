@@ -17,6 +17,7 @@ from tests.e2e.cluster import kubectls
 from tests.integration.apiserver.crd_helpers import DEFINITIONS, crontab, definition, establish, wait_until_gone
 from tests.integration.components import ApiServer
 
+pytestmark = pytest.mark.slow
 BINARIES = kubectls()
 Run = Callable[..., str]
 

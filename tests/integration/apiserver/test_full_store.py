@@ -2,8 +2,11 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.integration.components import start_apiserver, start_store
 
+pytestmark = pytest.mark.slow
 MAPS, PODS = "/api/v1/namespaces/default/configmaps", "/api/v1/namespaces/default/pods"
 
 

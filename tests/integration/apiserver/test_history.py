@@ -16,6 +16,7 @@ from skiff.node.addons import bootstrap_manifests, storage_crds
 from tests.integration.components import ApiServer, Certificates, start_apiserver, start_store
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 MERGE = {"content-type": "application/merge-patch+json"}
 
 

@@ -19,6 +19,7 @@ import pytest
 from apiserver.dashboard.static_files import serve_static
 from tests.integration.components import ApiServer, start_apiserver, start_store
 
+pytestmark = pytest.mark.slow
 COUNT = int(os.environ.get("HOSTILE_N") or 10)
 #: A megabyte for each client: for one that stops reading, the server keeps one chunk, and what TLS has already
 # encrypted.

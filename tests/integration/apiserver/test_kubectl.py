@@ -27,6 +27,7 @@ from tests.integration.components import ApiServer, launch, start_apiserver, sta
 from tests.integration.ports import free_port
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 #: Sessions at once; they mostly wait for kubectl to start.
 PARALLEL_SESSIONS = 2
 TIMEOUT = 60.0

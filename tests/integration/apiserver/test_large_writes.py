@@ -9,6 +9,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from apimachinery import Obj
 from apiserver.verbs.patch import APPLY, JSON_PATCH, MERGE, STRATEGIC
 from kubeclient.rest import RestClient
@@ -17,6 +19,7 @@ from simcluster.memory_transport import IDLE_THRESHOLD_SECONDS, ForkableEventLoo
 from tests.support.manual_clock import ManualClock
 from tests.support.step_counter import lines_run
 
+pytestmark = pytest.mark.slow
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 #: The CRDs have about 110 and 330 kB, as those of common operators.
 FEWER_FIELDS, MORE_FIELDS = 2000, 6000

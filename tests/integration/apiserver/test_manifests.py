@@ -6,11 +6,14 @@ import json
 import time
 from pathlib import Path
 
+import pytest
+
 from apimachinery import Obj
 from tests.integration.apiserver.test_admission_webhooks import REGISTRATION, allow, hook, rule, webhook
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.components import Store, start_apiserver
 
+pytestmark = pytest.mark.slow
 GROUP, CONFIGURATION = "admissionregistration.k8s.io", "apiserver.config.k8s.io/v1"
 MAPS, METRICS = "/api/v1/namespaces/default/configmaps", "apiserver_manifest_admission_config_controller_"
 

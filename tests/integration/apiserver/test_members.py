@@ -19,6 +19,7 @@ from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.components import ApiServer, start_apiserver
 from tests.integration.etcd_raft.processes import MemberProcess
 
+pytestmark = pytest.mark.slow
 PATH = "/api/v1/namespaces/default/configmaps"
 #: Objects that are written before a member is killed, and after.
 BEFORE, AFTER = 60, 60

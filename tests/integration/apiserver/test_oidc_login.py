@@ -17,6 +17,7 @@ import pytest
 
 from tests.integration.components import Certificates, start_apiserver, start_store
 
+pytestmark = pytest.mark.slow
 provider = pytest.importorskip("oidc_provider_mock", reason="`make setup` installs it")
 
 JANE = {"email": "jane@example.com", "email_verified": True, "roles": ["devs", "admins"]}

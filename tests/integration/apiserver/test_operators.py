@@ -26,7 +26,7 @@ from tests.support.waiting import until
 
 GROUP = "skiff.example.com"
 TIMEOUT = 60.0
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 
 
 def definition(group: str, plural: str, kind: str, scope: str = "Namespaced") -> Obj:

@@ -25,6 +25,7 @@ from skiff.node.addons import bootstrap_manifests
 from tests.integration.apiserver.test_secondary_authorization import APPLY, MERGE, RULES, VALIDATING, grant
 from tests.integration.components import caught_up
 
+pytestmark = pytest.mark.slow
 RBAC = "rbac.authorization.k8s.io"
 NODES = ("system:nodes",)
 PEOPLE: dict[str, tuple[str, tuple[str, ...]]] = {

@@ -21,6 +21,7 @@ from tests.integration.components import ApiServer, Store, start_apiserver, star
 from tests.integration.ports import free_port
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 PATH = "/api/v1/namespaces/default/configmaps"
 MERGE = {"content-type": "application/merge-patch+json"}
 

@@ -18,6 +18,7 @@ from kinds.resources import RESOURCES
 from tests.integration.apiserver.random_requests import NAMESPACES, Request, Requests
 from tests.integration.components import ApiServer, start_apiserver, start_store
 
+pytestmark = pytest.mark.slow
 SEED = int(os.environ.get("FUZZ_SEED") or 5)
 COUNT = int(os.environ.get("FUZZ_N") or 400)
 #: A request for a revision that the store has not reached waits and then gets 504, and a Service gets 500 after some

@@ -69,6 +69,7 @@ def test_selectors(api: httpx.Client, namespace: str) -> None:
     assert api.get(path, params={"labelSelector": "a in"}).status_code == 400
 
 
+@pytest.mark.slow
 def test_exact_and_future_revisions(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 2)
     before = api.get(path).json()["metadata"]["resourceVersion"]
@@ -191,6 +192,7 @@ def test_a_streamed_list_ends_in_its_bookmark(api: httpx.Client, namespace: str)
     assert rejected.status_code == 422
 
 
+@pytest.mark.slow
 def test_a_bookmark_is_an_empty_object_of_its_kind_and_may_be_the_first_event(
     api: httpx.Client, namespace: str
 ) -> None:
@@ -222,6 +224,7 @@ def test_only_streamed_lists_are_compressed_and_can_be_read_while_they_grow(api:
             assert api.delete(f"{path}/{name}").status_code == 200
 
 
+@pytest.mark.slow
 def test_watch_times_out_with_bookmark(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 1)
     received = list(events(api, path, resourceVersion="0", allowWatchBookmarks="true", timeoutSeconds="3"))
@@ -269,6 +272,7 @@ def test_lease_renewals_timestamp_revisions(api: httpx.Client) -> None:
     assert [name for name in reported if reported[name] in revisions] == ["kube-controller-manager"]
 
 
+@pytest.mark.slow
 def test_past_states_by_time_and_every_version_of_an_object(
     server: ApiServer, api: httpx.Client, namespace: str
 ) -> None:

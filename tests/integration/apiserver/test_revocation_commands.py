@@ -33,6 +33,7 @@ from tests.integration.apiserver.test_revocation import CONFIG_MAPS, revoke
 from tests.integration.components import MASTERS, ApiServer, caught_up
 from tests.integration.ports import free_ports
 
+pytestmark = pytest.mark.slow
 FINALIZER = {"finalizers": ["example.com/marker"]}
 MERGE = {"Content-Type": MERGE_PATCH}
 

@@ -85,6 +85,7 @@ def test_namespace_admin_cannot_escape_namespace(api: httpx.Client, namespace: s
     assert api.get(f"/api/v1/watch/namespaces/{namespace}/namespaces?timeoutSeconds=1", headers=user).status_code == 404
 
 
+@pytest.mark.slow
 def test_concurrent_applies_create_object_once(api: httpx.Client, namespace: str) -> None:
     """Several requests at the same moment: one creates the object, the others find it."""
     path = f"/api/v1/namespaces/{namespace}/configmaps"

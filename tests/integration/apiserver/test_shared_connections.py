@@ -11,6 +11,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from tests.integration.components import start_apiserver, start_store
 
+pytestmark = pytest.mark.slow
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 

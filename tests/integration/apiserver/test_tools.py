@@ -10,6 +10,7 @@ from kubernetes import client, config, watch
 from tests.e2e.cluster import kubectls
 from tests.integration.components import ApiServer
 
+pytestmark = pytest.mark.slow
 BINARIES = kubectls()
 MANIFEST = """
 apiVersion: apps/v1

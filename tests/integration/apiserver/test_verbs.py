@@ -6,6 +6,7 @@ import gzip
 
 import httpx
 import orjson
+import pytest
 import yaml
 
 from apimachinery import protobuf
@@ -91,6 +92,7 @@ def test_an_update_without_change_keeps_the_revision(api: httpx.Client, namespac
     assert again["metadata"]["resourceVersion"] == created["metadata"]["resourceVersion"]
 
 
+@pytest.mark.slow
 def test_managed_fields_never_make_an_object_too_large(api: httpx.Client, namespace: str) -> None:
     maps = f"/api/v1/namespaces/{namespace}/configmaps"
     many = {f"a-key-that-is-as-long-as-this-makes-managed-fields-large-{number:05}": "x" for number in range(15_000)}

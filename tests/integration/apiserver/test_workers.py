@@ -24,6 +24,7 @@ from tests.integration.components import ApiServer, Store, start_apiserver, star
 from tests.support.waiting import eventually
 from tools.bench import lean_http
 
+pytestmark = pytest.mark.slow
 PATH = "/api/v1/namespaces/default/configmaps"
 ENDPOINTS = "/api/v1/namespaces/default/endpoints/kubernetes"
 SLICE = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"

@@ -138,6 +138,7 @@ async def test_an_endpoint_that_is_down_is_passed_over(server: EtcdProcess, clie
     await other.close()
 
 
+@pytest.mark.slow
 async def test_watch_resumes_after_member_restart(server: EtcdProcess, client: EtcdClient) -> None:
     watch = client.watch(b"/r", start_revision=await client.revision() + 1)
     first = asyncio.ensure_future(anext(watch))
@@ -150,6 +151,7 @@ async def test_watch_resumes_after_member_restart(server: EtcdProcess, client: E
     assert (await asyncio.wait_for(anext(watch), 60))[0].value == b"2"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [UPSTREAM, OURS], ids=["upstream", "ours"])
 async def test_watch_detects_rollback_after_catch_up(tmp_path: Path, command: tuple[str, ...]) -> None:
     process, data, copy = EtcdProcess(tmp_path, command), tmp_path / "data", tmp_path / "copy"
@@ -177,6 +179,7 @@ async def test_watch_detects_rollback_after_catch_up(tmp_path: Path, command: tu
             process.stop()
 
 
+@pytest.mark.slow
 async def test_a_watch_leaves_a_member_that_hangs_together_with_the_calls(server: EtcdProcess) -> None:
     """The first endpoint passes bytes on to the datastore, until it hangs with its connection open."""
     hangs = asyncio.Event()

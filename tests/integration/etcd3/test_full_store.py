@@ -13,6 +13,7 @@ from kubeclient.etcd3 import EtcdClient
 from tests.integration.etcd3.etcd_process import OURS, EtcdProcess, delete
 from tests.integration.etcd3.test_client import serving
 
+pytestmark = pytest.mark.slow
 FULL = "database space exceeded"
 
 

@@ -27,6 +27,7 @@ async def put(client: EtcdClient, name: str) -> int:
     return await client.put(MAPS.key("x", name).encode(), encoding.for_storage(created))
 
 
+@pytest.mark.slow
 async def test_idle_reflector_detects_rollback_after_catch_up(tmp_path: Path) -> None:
     process, data, copy = EtcdProcess(tmp_path, OURS), tmp_path / "data", tmp_path / "copy"
     async with EtcdClient([process.endpoint]) as client:

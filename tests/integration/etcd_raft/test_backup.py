@@ -16,6 +16,7 @@ import pytest
 from tests.integration.etcd_raft.processes import MemberProcess
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed; see make setup"),
     pytest.mark.timeout(300),
 ]

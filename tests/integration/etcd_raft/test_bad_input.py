@@ -11,7 +11,7 @@ import pytest
 from tests.integration.etcd_raft.processes import MemberProcess
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def startup_error(member: MemberProcess, cluster: str = "", state: str = "new") -> str:

@@ -130,6 +130,7 @@ def skiff(*arguments: str | Path) -> Result:
     return CliRunner().invoke(root, [str(each) for each in arguments])
 
 
+@pytest.mark.slow
 def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
     client_port, peer_port, metrics_port = free_ports(3)
     first, second, file = Layout.of(tmp_path / "first"), Layout.of(tmp_path / "second"), tmp_path / "saved"

@@ -29,6 +29,7 @@ from tests.integration.etcd_raft.processes import (
 )
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.slow
 ROUNDS = int(os.environ.get("KILL_ROUNDS") or 4)
 
 

@@ -18,6 +18,7 @@ from tests.integration.etcd_raft.processes import MemberProcess, Writers, conten
 from tests.support.waiting import until
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="mounts a file system"),
     pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="conda-forge's Python makes no files in memory"),

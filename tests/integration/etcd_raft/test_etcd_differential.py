@@ -22,7 +22,7 @@ ENDS = [b"", b"", b"\0", b"b", b"d", b"a", b"\xff"]
 SERVICES = rpc_pb2.DESCRIPTOR.services_by_name
 Op = rpc_pb2.RequestOp
 
-pytestmark = pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed")
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed")]
 
 
 class Requests:

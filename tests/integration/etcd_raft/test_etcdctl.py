@@ -16,6 +16,7 @@ from tests.support.revocations import revocation_list
 from tests.support.waiting import until
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed; see make setup"),
     pytest.mark.timeout(300),
 ]

@@ -15,7 +15,7 @@ from tests.integration.etcd_raft.load import Load, now
 from tests.integration.etcd_raft.processes import Credentials, MemberProcess
 from tests.integration.etcd_raft.test_crashes import cluster_of, leader_of
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 #: Enough for a machine that is three times slower than ours and also runs other tests.
 TIMEOUT = 40.0
 

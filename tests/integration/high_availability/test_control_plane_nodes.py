@@ -24,7 +24,7 @@ from tests.support.waiting import eventually
 
 NAMES = ("m1", "m2", "m3")
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")

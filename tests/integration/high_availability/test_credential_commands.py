@@ -13,7 +13,7 @@ from tests.integration.high_availability.clients import SKIFFCTL, get
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module")

@@ -24,6 +24,7 @@ from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, Va
 from skiff.testing import Cluster
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 #: Kinds without namespaces that lessons and their solutions make, or change.
 CLUSTER_SCOPED = (
     "nodes",

@@ -25,7 +25,7 @@ from tests.hostile.attacks import HTTP2_START, Attack, Flood, attacks_on, http2_
 from tests.hostile.inventory import Endpoint
 from tests.support.waiting import SECONDS, until
 
-pytestmark = pytest.mark.timeout(SECONDS)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(SECONDS)]
 #: Enough to fill the socket of a client that does not read.
 RESPONSE = bytes(300_000)
 

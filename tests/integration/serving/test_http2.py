@@ -152,6 +152,7 @@ async def get(client: ConnectionPool, path: str = "/", timeout: float | None = 2
 # -- The server
 
 
+@pytest.mark.slow
 async def test_both_versions_show_the_application_the_same(site: Site) -> None:
     async def pieces() -> AsyncIterator[bytes]:
         yield b"of unknown length"

@@ -236,6 +236,7 @@ async def test_authenticated_slow_readers_are_never_evicted(rig: Rig) -> None:
     assert await body_size(reader) == 30 * MB
 
 
+@pytest.mark.slow
 async def test_bodies_still_count_after_the_application_has_received_them(rig: Rig) -> None:
     unfinished = http1_request("/read", b"Content-Length: %d\r\n" % (5 * MB), "POST") + bytes(4 * MB)
     for _ in range(5):
@@ -272,6 +273,7 @@ async def test_requests_that_waited_for_a_lazy_application_do_not_all_run_at_onc
     assert most_at_once < 25
 
 
+@pytest.mark.slow
 async def test_requests_count_after_their_clients_have_left(rig: Rig) -> None:
     for count in range(1, 13):
         _, writer = await rig.send(HTTP2_START + b"".join(http2_request(number, "/wait") for number in range(100)))

@@ -14,6 +14,8 @@ from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.testing import Cluster
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_foreign_namespace_is_rejected(cluster: Cluster, tmp_path: Path) -> None:
     node = ClusterSettings(node_name="a", acme_email="a@example.com")

@@ -32,7 +32,7 @@ from skiff.testing import Cluster
 from tests.support.alert_receivers import Inbox, run_receivers
 
 # Apprise imports deprecated modules, and the receivers' threads run while a check forks.
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 
 
 class Site(SystemClock):

@@ -7,6 +7,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from apimachinery import timestamps
 from simcluster import bootstrap_cache as keeping
 from simcluster.bootstrap_cache import BootstrapCache
@@ -14,6 +16,8 @@ from simcluster.clock import ClusterClock
 from simcluster.control_plane import ControlPlane
 from simcluster.memory_transport import ForkableEventLoop
 from simcluster.store import STORE
+
+pytestmark = pytest.mark.slow
 
 
 def start(directory: Path, later: float, kept: BootstrapCache | None) -> tuple[ControlPlane, dict[bytes, bytes]]:

@@ -6,6 +6,8 @@ from apimachinery import Obj
 from skiff.testing import Cluster, ClusterError
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 
 def claim(name: str, size: str = "1Mi") -> Obj:
     spec = {

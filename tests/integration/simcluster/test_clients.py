@@ -29,6 +29,7 @@ def core(cluster: Cluster) -> Iterator[Any]:
         yield client.CoreV1Api(connections)
 
 
+@pytest.mark.slow
 def test_request_log_records_clients_and_changes(cluster: Cluster, core: Any) -> None:
     cluster.apply(deployment("web"))
     cluster.wait_until_idle()
@@ -99,6 +100,7 @@ def test_watches_break(cluster: Cluster, core: Any, how: str) -> None:
     assert core.list_namespaced_config_map("default").items
 
 
+@pytest.mark.slow
 def test_chaos_is_the_same_for_the_same_seed(cluster: Cluster, core: Any) -> None:
     def codes() -> list[int]:
         with cluster.chaos(seed=3):

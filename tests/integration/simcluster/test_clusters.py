@@ -49,6 +49,7 @@ def service(name: str, port: int) -> Obj:
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
 
 
+@pytest.mark.slow
 def test_a_secret_for_an_account_gets_its_token(cluster: Cluster) -> None:
     notes = {"kubernetes.io/service-account.name": "robot"}
     secret = {"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token"}
@@ -80,6 +81,7 @@ def test_a_deployment_becomes_available(cluster: Cluster) -> None:
     cluster.wait(f"pod/{pods[0]['metadata']['name']}", "deleted")
 
 
+@pytest.mark.slow
 def test_root_ca_is_published_and_old_csrs_deleted(cluster: Cluster) -> None:
     cluster.wait_until_idle()
     (bundle,) = cluster.list("clustertrustbundles")
@@ -102,6 +104,7 @@ def test_each_test_has_an_empty_cluster(cluster: Cluster, turn: int) -> None:
     cluster.create(deployment("web"))
 
 
+@pytest.mark.slow
 def test_an_operator_of_kopf(cluster: Cluster) -> None:
     @kopf.on.create("example.org", "v1", "widgets")
     def created(name: str, namespace: str | None, **_: Any) -> None:
@@ -160,6 +163,7 @@ def test_errors_of_apply_name_the_place(cluster: Cluster, tmp_path: Path) -> Non
         cluster.apply(tmp_path)
 
 
+@pytest.mark.slow
 def test_a_day_passes_at_once(cluster: Cluster) -> None:
     pod = {"restartPolicy": "Never", "containers": [{"name": "main", "image": "example.org/job"}]}
     job = {"ttlSecondsAfterFinished": 7200, "template": {"spec": pod}}
@@ -189,6 +193,7 @@ def test_simulated_pods_exit_by_cluster_clock(cluster: Cluster) -> None:
     assert pod["status"]["phase"] == "Failed"
 
 
+@pytest.mark.slow
 def test_a_node_that_falls_silent_loses_its_pods(cluster: Cluster) -> None:
     cluster.add_nodes(2, {"cpu": "1"}, labels={"zone": "b"})
     cluster.apply(deployment("web", 3))
@@ -201,6 +206,7 @@ def test_a_node_that_falls_silent_loses_its_pods(cluster: Cluster) -> None:
     assert {node["metadata"]["labels"].get("zone") for node in cluster.list("nodes")} == {None, "b"}
 
 
+@pytest.mark.slow
 def test_skiff_dev_runs_a_command_with_its_cluster() -> None:
     look = "import json, os; print(json.load(open(os.environ['KUBECONFIG']))['clusters'][0]['cluster']['server'])"
     command = [sys.executable, "-m", "skiff", "dev", "--nodes", "2", "--", sys.executable, "-c", look]
@@ -211,6 +217,7 @@ def test_skiff_dev_runs_a_command_with_its_cluster() -> None:
         anybody.get(f"{server}/healthz")
 
 
+@pytest.mark.slow
 def test_simulated_pods_return_configured_responses(cluster: Cluster) -> None:
     cluster.simulate_pods("app=web", logs="first\nsecond\n", commands={"cat /etc/*": "web\n", "false": 3})
     cluster.apply(deployment("web", 1))
@@ -231,6 +238,7 @@ def test_simulated_pods_return_configured_responses(cluster: Cluster) -> None:
     assert "no output is configured" in run("rm", "-r", "/").read_stderr()
 
 
+@pytest.mark.slow
 def test_simulated_pod_ports(cluster: Cluster) -> None:
     cluster.simulate_pods("app=web", ports={80: "hello\n"})
     cluster.apply(deployment("web", 1), service("web", 80))
@@ -248,6 +256,7 @@ def test_simulated_pod_ports(cluster: Cluster) -> None:
         core.connect_get_namespaced_pod_proxy(f"{name}:81", "default")
 
 
+@pytest.mark.slow
 def test_hpa_follows_pod_usage(cluster: Cluster) -> None:
     cluster.simulate_pods("app=web", cpu="450m", memory="64Mi")
     expected = deployment("web", 1)

@@ -23,6 +23,7 @@ from skiff.errors import CommandError
 from skiff.testing import Cluster
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.slow
 AFTER_MIGRATION = {"depends_on": {"migrate": {"condition": "service_completed_successfully", "restart": True}}}
 HEALTHCHECK = {"healthcheck": {"test": ["CMD", "check"]}}
 

@@ -32,6 +32,7 @@ spec: {selector: {app: web}, ports: [{name: main, port: 80, targetPort: http}]}
 """
 
 
+@pytest.mark.slow
 def test_local_ports_lead_to_pods(cluster: Cluster) -> None:
     cluster.simulate_pods("app=web", ports={8080: "hello\n"})
     cluster.apply(WEB)
@@ -78,6 +79,7 @@ def test_csr_approval_and_denial(cluster: Cluster, capsys: pytest.CaptureFixture
     assert anna["status"]["conditions"][0]["type"] == "Approved"
 
 
+@pytest.mark.slow
 def test_debug_pod_copy_and_node(cluster: Cluster) -> None:
     cluster.apply(WEB.replace("image: web,", "image: web, livenessProbe: {tcpSocket: {port: http}},"))
     cluster.wait("pod/web", "Ready")
@@ -99,6 +101,7 @@ def test_debug_pod_copy_and_node(cluster: Cluster) -> None:
     assert (spec["nodeName"], spec["hostPID"], spec["volumes"][0]["hostPath"]["path"]) == (node, True, "/")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("cluster")
 def test_a_local_port_leads_to_the_apiserver_but_not_for_foreign_pages() -> None:
     command = [
@@ -124,6 +127,7 @@ def test_a_local_port_leads_to_the_apiserver_but_not_for_foreign_pages() -> None
         serving.terminate()
 
 
+@pytest.mark.slow
 def test_dry_runs_change_nothing(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "web.yaml"
     file.write_text(WEB)
@@ -159,12 +163,14 @@ def test_dry_runs_change_nothing(cluster: Cluster, tmp_path: Path) -> None:
             assert present() == before, command
 
 
+@pytest.mark.slow
 def test_cascaded_objects_delete_without_error(cluster: Cluster) -> None:
     assert run(["create", "job", "sum", "--image=sum"]) == 0
     cluster.wait("job/sum", "Complete")
     assert run(["delete", "jobs,pods", "--all"]) == 0
 
 
+@pytest.mark.slow
 def test_a_file_stands_for_its_own_objects_only(cluster: Cluster, tmp_path: Path) -> None:
     cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "other"}})
     file = tmp_path / "generated.yaml"
@@ -206,6 +212,7 @@ def _map(name: str, **more: Any) -> str:
     return f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, labels: {{app: shop}}}}\ndata: {more}\n---\n"
 
 
+@pytest.mark.slow
 def test_apply_prunes_removed_objects(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
 
@@ -227,6 +234,7 @@ def test_apply_prunes_removed_objects(cluster: Cluster, tmp_path: Path) -> None:
     assert (cluster.get("namespace/other") or {})["status"]["phase"] == "Active"
 
 
+@pytest.mark.slow
 def test_apply_prunes_the_members_of_an_applyset(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
 
@@ -286,6 +294,7 @@ def test_reconcile_only_adds_permissions(cluster: Cluster, tmp_path: Path) -> No
     assert cluster.get("rolebinding/b", "new") == before
 
 
+@pytest.mark.slow
 def test_fields_that_are_set(cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.apply(WEB)
     assert run(["create", "deployment", "web", "--image=one"]) == 0
@@ -365,6 +374,7 @@ def test_an_error_of_diff_is_no_difference(cluster: Cluster, tmp_path: Path) -> 
     assert run(["diff", "-f", str(file)]) == 2
 
 
+@pytest.mark.slow
 def test_a_revision_comes_back_with_its_cause(cluster: Cluster) -> None:
     assert run(["create", "deployment", "web", "--image=one"]) == 0
     for cause, image in (("first", "two"), ("second", "three")):
@@ -443,6 +453,7 @@ def test_a_file_without_a_version_replaces_kinds_that_demand_one(cluster: Cluste
     assert run(["replace", "-f", str(file)]) == 1, "the file's own version counts"
 
 
+@pytest.mark.slow
 def test_streams_expect_the_name_in_the_certificate_that_was_given(cluster: Cluster) -> None:
     cluster.simulate_pods("app=web", commands={"true": 0})
     cluster.apply(WEB)

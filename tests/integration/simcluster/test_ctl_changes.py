@@ -87,6 +87,7 @@ def test_a_rollback_brings_back_annotations(cluster: Cluster) -> None:
     assert notes["release"] == "1"
 
 
+@pytest.mark.slow
 def test_rejected_object_does_not_block_others(cluster: Cluster) -> None:
     for image in ("one", "two"):
         cluster.apply(deployment("db"), deployment("web", image))
@@ -135,6 +136,7 @@ def test_filename_combines_with_selector_but_not_names(cluster: Cluster, tmp_pat
     assert run(["get", "pod/web", "-l", "app=web"]) == 1
 
 
+@pytest.mark.slow
 def test_only_other_values_of_the_chosen_containers_are_overwritten(cluster: Cluster) -> None:
     cluster.create(deployment("web"))
     for container, pair, code in (("web", "A=1", 0), ("log", "A=2", 0), ("web", "A=1", 0), ("web", "A=3", 1)):

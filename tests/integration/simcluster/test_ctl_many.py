@@ -60,6 +60,7 @@ def test_why_reads_and_counts_the_cluster_once(cluster: Cluster, monkeypatch: py
     assert counted.call_count <= 6 + 2 * 3  # all pods once, and two of the pending ones in each pass
 
 
+@pytest.mark.slow
 def test_siblings_share_a_tree(cluster: Cluster, capsys: Printed) -> None:
     deploy(cluster)
     assert recorded_verbs(cluster, "tree pods", "replicasets.apps") == ["get", "list"]
@@ -67,6 +68,7 @@ def test_siblings_share_a_tree(cluster: Cluster, capsys: Printed) -> None:
     assert output.count("Pod/") == output.count(" *") == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "controls"), [("ConfigMap", False), ("ConfigMap", True), ("Unknown", True)])
 def test_tree_stops_at_invalid_owners(kind: str, controls: bool, cluster: Cluster) -> None:
     uid = cluster.create(MAP)["metadata"]["uid"]
@@ -75,6 +77,7 @@ def test_tree_stops_at_invalid_owners(kind: str, controls: bool, cluster: Cluste
     assert run(["tree", "cm/map", "--all"]) == 0
 
 
+@pytest.mark.slow
 def test_top_reads_single_node_with_zero_capacity(cluster: Cluster) -> None:
     cluster.add_nodes(1, {"cpu": "0"})
     cluster.simulate_pods(cpu="1m")

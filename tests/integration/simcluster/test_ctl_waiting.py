@@ -17,6 +17,7 @@ from skiff.ctl.__main__ import run
 from skiff.ctl.client import CliRestClient
 from skiff.testing import Cluster
 
+pytestmark = pytest.mark.slow
 MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "map"}}
 SHIPS = """
 apiVersion: apiextensions.k8s.io/v1

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from skiff.testing import Cluster
 
+pytestmark = pytest.mark.slow
 Obj = dict[str, Any]
 API = "resource.k8s.io/v1"
 

@@ -21,6 +21,7 @@ from tests.integration.simcluster.go_envtest import Environment, is_healthy
 from tests.integration.simcluster.test_service_accounts import RBAC
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 CONFIG_MAPS = "/api/v1/namespaces/{}/configmaps"
 
 

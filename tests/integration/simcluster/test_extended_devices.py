@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from skiff.testing import Cluster
 from tests.integration.simcluster.test_device_taints import Obj, claim, make
+
+pytestmark = pytest.mark.slow
 
 
 def pod(name: str, count: int) -> Obj:

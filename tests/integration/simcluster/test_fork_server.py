@@ -15,6 +15,7 @@ import pytest
 from skiff.testing import fork_server
 from skiff.testing.cluster import Cluster
 
+pytestmark = pytest.mark.slow
 #: Until the first cluster is ready: 1074 with Python 3.11, and up to 20 that the process imports right after it.
 MOST_MODULES = 1130
 

@@ -22,6 +22,7 @@ from skiff.node.addons import gateway_api
 from skiff.node.addons.class_addons import CLASS_ADDONS
 from skiff.testing import Cluster, ClusterError
 
+pytestmark = pytest.mark.slow
 ROUTE = {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "web"}}
 
 

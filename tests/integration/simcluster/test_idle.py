@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
+import pytest
 import yaml
 
 from kubeclient.kubeconfig import KubeConfig
@@ -123,6 +124,7 @@ spec:
 """
 
 
+@pytest.mark.slow
 def test_idle_cluster_does_not_write(cluster: Cluster) -> None:
     cluster.apply(MORE)
     for name in ("default", "full", "strict"):

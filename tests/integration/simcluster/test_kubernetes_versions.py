@@ -30,6 +30,7 @@ def api(cluster: Cluster) -> Iterator[httpx.Client]:
         yield client
 
 
+@pytest.mark.slow
 @on_1_34
 def test_version_discovery_and_openapi(api: httpx.Client) -> None:
     version = api.get("/version").json()
@@ -62,6 +63,7 @@ def test_fields_and_validation_follow_the_default_gates(api: httpx.Client, kuber
     assert api.post(path, json=policy).is_success != is_enabled
 
 
+@pytest.mark.slow
 @on_1_34
 def test_controllers_work_and_become_idle(cluster: Cluster) -> None:
     for kind in ("Deployment", "StatefulSet", "DaemonSet"):
@@ -76,11 +78,13 @@ def test_controllers_work_and_become_idle(cluster: Cluster) -> None:
     assert "failed" not in cluster.diagnostics()
 
 
+@pytest.mark.slow
 def test_a_standalone_cluster_with_a_feature_gate() -> None:
     with Cluster(kubernetes_version="v1.34.3", feature_gates="HostnameOverride=true") as cluster:
         assert cluster.create(pod(hostnameOverride="h"))["spec"]["hostnameOverride"] == "h"
 
 
+@pytest.mark.slow
 def test_unknown_versions_and_gates_are_errors() -> None:
     assert tuple(supported_versions()) == RELEASES
     with pytest.raises(ValueError, match=r"unsupported Kubernetes version '1\.20'; choose one of 1\.34"):

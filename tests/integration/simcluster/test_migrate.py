@@ -12,6 +12,7 @@ from skiff.ctl.__main__ import run
 from skiff.node.addons import gateway_api
 from skiff.testing import Cluster
 
+pytestmark = pytest.mark.slow
 MANIFEST = """
 apiVersion: v1
 kind: Service

@@ -70,6 +70,7 @@ def scheduled(cluster: Cluster) -> set[str]:
     return {pod["metadata"]["name"].partition("-")[0] for pod in pods if pod["spec"].get("nodeName")}
 
 
+@pytest.mark.slow
 def test_each_kind_stays_stopped_until_its_printed_command_runs(cluster: Cluster, sh: Shell) -> None:
     kinds = {kind.lower(): kind for kind in ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")}
     for name, kind in kinds.items():
@@ -104,6 +105,7 @@ def test_each_kind_stays_stopped_until_its_printed_command_runs(cluster: Cluster
     assert (again.count("is not stopped"), commands(again)) == (9, [])
 
 
+@pytest.mark.slow
 def test_kubectl_prunes_and_deletes_only_in_the_copy(cluster: Cluster, sh: Shell, tmp_path: Path) -> None:
     for name in "ab":
         (tmp_path / name).write_text(json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}))

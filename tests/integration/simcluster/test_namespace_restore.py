@@ -129,6 +129,7 @@ async def test_an_open_ingress_waits_for_the_protected_ones(client: RestClient, 
     assert [item["metadata"]["name"] for item in (await client.get(public.collection))["items"]] == restored
 
 
+@pytest.mark.slow
 def test_a_waiting_pvc_gets_its_orphaned_volume(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -31,6 +31,7 @@ def test_operator(cluster):
 """
 
 
+@pytest.mark.slow
 def test_each_operator_must_have_started_its_watch(cluster: Cluster) -> None:
     slow = f"kubectl get pods; sleep 2; kubectl create configmap started; {WATCH}"
     with cluster.run_operator(["sh", "-c", slow]), cluster.run_operator(["sh", "-c", WATCH]):

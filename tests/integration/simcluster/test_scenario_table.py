@@ -11,6 +11,7 @@ from itertools import takewhile, zip_longest
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from kubeclient.kubeconfig import KubeConfig
@@ -21,6 +22,7 @@ from tools.compare.scenarios import generate
 from tools.compare.scenarios.stage import ScenarioCluster, resource_of
 from tools.compare.scenarios.steps import StepExecutor
 
+pytestmark = pytest.mark.slow
 ROWS = yaml.safe_load(Path(__file__).with_name("scenario_table.yaml").read_text())
 #: By the cluster's clock.
 TIMEOUT_SECONDS = 15

@@ -184,6 +184,7 @@ def test_pods_resume_after_failing_webhook_is_removed(cluster: Cluster) -> None:
     assert (phase(cluster, "pod/new"), cluster.get("pod/old")) == ("Running", None)
 
 
+@pytest.mark.slow
 def test_nodes_stay_ready_without_a_write_in_each_step_of_time(cluster: Cluster) -> None:
     def revision() -> int:
         return max(int(lease["metadata"]["resourceVersion"]) for lease in cluster.list("leases", namespace=""))

@@ -12,6 +12,7 @@ from skiff.testing import Cluster, ClusterError
 POD = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: 'ngnix:typo'}]}}"
 
 
+@pytest.mark.slow
 def test_the_life_of_a_pod(cluster: Cluster) -> None:
     version = cluster.create(POD)["metadata"]["resourceVersion"]
     cluster.wait("pod/p", "Ready")

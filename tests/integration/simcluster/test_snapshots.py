@@ -30,6 +30,7 @@ def cluster_snapshot(cluster_factory: ClusterFactory) -> Snapshot:
         return snapshot
 
 
+@pytest.mark.slow
 def test_copies_are_independent(cluster: Cluster, cluster_snapshot: Snapshot, cluster_factory: ClusterFactory) -> None:
     use_ports_and_threads(cluster, "first", "3m")
     with cluster_factory(cluster_snapshot) as other:

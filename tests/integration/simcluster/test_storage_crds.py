@@ -2,11 +2,15 @@
 
 import copy
 
+import pytest
+
 from apimachinery import Obj
 from contracts import storage_operations as api
 from skiff.node.addons import storage_crds
 from skiff.testing import Cluster, ClusterError
 from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_spec_is_immutable_also_for_objects_from_before_an_upgrade(cluster: Cluster) -> None:

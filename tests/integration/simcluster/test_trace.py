@@ -13,6 +13,7 @@ from skiff.ctl.__main__ import run
 from skiff.node.addons import gateway_api
 from skiff.testing import Cluster, ClusterError
 
+pytestmark = pytest.mark.slow
 VERSIONS = dict.fromkeys(("Ingress", "NetworkPolicy"), "networking.k8s.io/v1")
 VERSIONS |= dict.fromkeys(("Gateway", "HTTPRoute"), "gateway.networking.k8s.io/v1")
 WEB = {"selector": {"app": "web"}, "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}

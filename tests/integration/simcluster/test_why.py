@@ -13,6 +13,7 @@ from skiff.ctl.__main__ import run
 from skiff.testing import Cluster
 from tests.integration.simcluster.test_pod_failures import pod
 
+pytestmark = pytest.mark.slow
 PODS = """
 apiVersion: apps/v1
 kind: Deployment

@@ -13,6 +13,7 @@ from skiff.backup import namespace_restore, namespace_restore_plan
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.testing import Cluster
 
+pytestmark = pytest.mark.slow
 APPS = "deployments", "replicasets", "statefulsets", "daemonsets", "controllerrevisions"
 RESOURCES = *(f"{name}.apps" for name in APPS), "cronjobs.batch", "jobs.batch", "pods", "services", "resourcequotas"
 

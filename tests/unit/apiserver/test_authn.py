@@ -146,6 +146,7 @@ class TestCertificates:
         clock.advance(2 * 86400)
         assert (await expect_rejection(chain, credentials)).code == 401
 
+    @pytest.mark.slow
     async def test_certificate_verification_is_cached_for_thousand_nodes(
         self, chain: RequestAuthenticator, root_ca: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
     ) -> None:

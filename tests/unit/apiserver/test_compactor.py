@@ -8,11 +8,13 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import orjson
+import pytest
 
 from apimachinery import timestamps
 from apiserver.storage import compactor
 from kubeclient.etcd3 import EtcdClient, KeyValue
 
+pytestmark = pytest.mark.slow
 WRITES = 100_000
 
 

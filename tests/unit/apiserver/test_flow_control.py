@@ -209,6 +209,7 @@ def test_shares_are_of_time_not_of_requests() -> None:
     assert served["short"] == pytest.approx(4 * served["long"], rel=0.1)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.data())
 def test_seats_are_neither_exceeded_nor_wasted(data: st.DataObject) -> None:

@@ -45,6 +45,7 @@ async def recording(directory: Path) -> AsyncIterator[recorder.Recorder]:
         await asyncio.wait([task])
 
 
+@pytest.mark.slow
 async def test_a_hung_write_does_not_keep_the_process_alive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def hang(*_: object) -> None:
         hung.append(threading.current_thread())

@@ -100,6 +100,7 @@ async def user_of(found: OidcAuthenticator, token: str) -> User:
     return identity.user
 
 
+@pytest.mark.slow
 async def test_the_same_users_as_upstream(issuer: Issuer, tmp_path: Path) -> None:
     oidc_authenticator = configured(tmp_path, content(*(entry(issuer, name) for name in ISSUERS)))
     for name, claims, expected in UPSTREAM:

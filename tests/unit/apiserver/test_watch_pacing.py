@@ -108,6 +108,7 @@ async def test_first_event_is_immediate_and_later_ones_batched() -> None:
     assert connection.sent == [(1.001, b"0;"), (1.005, b"1;2;3;"), (2.002, b"4;"), (2.0065, b"5;")]
 
 
+@pytest.mark.slow
 @pytest.mark.looptime(True)
 async def test_a_stream_under_load_sends_less_often_and_all_of_it_in_order() -> None:
     connection = Connection()

@@ -86,6 +86,7 @@ def test_other_versions_of_a_resource_match_too() -> None:
     assert [(candidate.hook.name, candidate.info.api_version) for candidate in candidates] == [("a-0", "v1")]
 
 
+@pytest.mark.slow
 def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
     names = ("a.example.org", "a.example.org:444", "*.example.org", "*.web.svc:8443", "me")
     whole = {

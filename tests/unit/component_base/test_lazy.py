@@ -52,6 +52,7 @@ def test_services_do_not_load_the_command_line_of_their_http_client(service: str
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("service", ["apiserver", "controller_manager", "scheduler", "kubelet", "kube_proxy"])
 def test_services_start_without_large_libraries(service: str) -> None:
     """An annotation is enough to load httpx, which takes 3 MB and a tenth of a start."""

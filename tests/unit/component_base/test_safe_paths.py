@@ -26,6 +26,7 @@ def deep(directory: Path, levels: int) -> None:
     os.close(here)
 
 
+@pytest.mark.slow
 def test_a_tree_of_any_depth_is_removed(tmp_path: Path) -> None:
     (tmp_path / "volume" / "beside").mkdir(parents=True)
     deep(tmp_path / "volume", 200)

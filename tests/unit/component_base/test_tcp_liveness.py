@@ -33,6 +33,7 @@ def test_non_reading_peer_is_alive() -> None:
     assert not is_peer_unreachable(client), "a closed connection tells nothing"
 
 
+@pytest.mark.slow
 def test_peer_with_full_buffers_is_alive() -> None:
     client, server = connected()
     with client, server:

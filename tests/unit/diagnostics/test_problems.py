@@ -194,6 +194,7 @@ async def test_a_long_event_is_diagnosed_within_the_limits() -> None:
     assert ["image" in message for message in found.values()] == [True, True]
 
 
+@pytest.mark.slow
 async def test_a_rule_that_does_not_end_costs_only_its_own_diagnosis(monkeypatch: pytest.MonkeyPatch) -> None:
     explain_pull = images.explain_pull
 

@@ -203,6 +203,7 @@ def test_disk_failure_closes_wal() -> None:
         log.append(None, [entry(1)])
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(seed=st.integers(0, 1 << 32), appends=st.lists(st.integers(0, 1500), min_size=1, max_size=12))
 def test_acknowledged_entries_survive_any_crash(seed: int, appends: list[int]) -> None:

@@ -14,6 +14,7 @@ from kinds import table, validation, write_strategy
 from kinds.runtime_config import served_resources
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES[:-1])
 def test_all_kinds_compile(release: str) -> None:
     subprocess.run([sys.executable, "-P", __file__, release], check=True)  # a process has only one release

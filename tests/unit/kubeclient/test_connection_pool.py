@@ -170,6 +170,7 @@ async def test_a_half_closed_connection_is_given_up_at_once() -> None:
             await asyncio.wait_for(send_request(client, timeout=None), 10.0)
 
 
+@pytest.mark.slow
 @pytest.mark.root  # some kernels let only root attach a filter to a TCP socket
 async def test_a_watch_notices_that_its_peer_has_lost_power(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody closes the connection then, and the client has nothing to send that would not be acknowledged."""
@@ -403,6 +404,7 @@ async def test_a_proxy_leads_to_the_server(tmp_path: Path) -> None:
     assert requested == [b"CONNECT api.example:6443 HTTP/1.1"]
 
 
+@pytest.mark.slow
 async def test_a_proxy_carries_as_many_watches_as_there_are_kinds() -> None:
     async with reached(saying(b"HTTP/1.1 200 OK\r\n\r\n" + b'{"type":"ADDED","object":{}}\n')) as (served, proxy):
         client = RestClient(KubeConfig("http://api.example", proxy=proxy))

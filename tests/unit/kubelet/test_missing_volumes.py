@@ -122,6 +122,7 @@ async def test_config_map_created_during_setup_is_projected(
     await bench.until(lambda: (directory / "key").exists() and (directory / "key").read_text() == "value")
 
 
+@pytest.mark.slow
 @pytest.mark.root  # a Secret is in a tmpfs
 async def test_missing_secret_reports_back_off(bench: KubeletHarness) -> None:
     path = bench.pod("a", volumes=[{"name": "keys", "secret": {"secretName": "absent"}}])

@@ -81,6 +81,7 @@ async def test_external_binding_frees_assumed_port() -> None:
     assert "b" in world.cluster.bound
 
 
+@pytest.mark.slow
 async def test_schedulable_pods_are_always_requeued() -> None:
     rng = Random(1)
 

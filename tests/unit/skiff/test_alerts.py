@@ -140,6 +140,7 @@ def test_a_worker_speaks_only_for_itself() -> None:
     assert len(result.message.encode()) <= aggregation.MAX_TEXT_BYTES
 
 
+@pytest.mark.slow
 def test_tenants_cannot_flood_the_list_or_the_inbox() -> None:
     def flood(prefix: str) -> Sequence[Problem]:
         long = replace(problem(node="", message='"' * 900), fix='"' * 900, details=("x" * 900, "y" * 900))

@@ -224,6 +224,7 @@ program.main()
 """
 
 
+@pytest.mark.slow
 def test_sigterm_stops_servers() -> None:
     program = subprocess.Popen([sys.executable, "-c", _WITH_SERVER], stdout=subprocess.PIPE, text=True)
     assert program.stdout is not None

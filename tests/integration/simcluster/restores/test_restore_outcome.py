@@ -10,6 +10,7 @@ from apimachinery import Obj
 from skiff.testing import ClusterFactory
 from tests.support.simulated_backups import Site, claim, contents, definition, obj, serve_json, workload
 
+pytestmark = pytest.mark.slow
 RBAC = "rbac.authorization.k8s.io"
 
 

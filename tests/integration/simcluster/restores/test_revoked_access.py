@@ -14,6 +14,7 @@ from skiff.node.restrictions import placeholder_namespace
 from tests.integration.simcluster.restores.test_rollback_interruptions import Killed
 from tests.support.simulated_backups import Site, claim, obj, workload
 
+pytestmark = pytest.mark.slow
 RBAC = "rbac.authorization.k8s.io"
 ALLOW_LIST = "nginx.ingress.kubernetes.io/whitelist-source-range"
 BINDING = f"rolebindings.{RBAC}/former"

@@ -11,6 +11,7 @@ from skiff.storage import cluster as storage_cluster
 from tests.integration.simcluster.test_manifests_directory import Node
 from tests.support.simulated_backups import Site, claim, contents, definition, obj, serve_json, workload
 
+pytestmark = pytest.mark.slow
 RBAC = "rbac.authorization.k8s.io"
 
 

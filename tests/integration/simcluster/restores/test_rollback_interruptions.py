@@ -17,6 +17,7 @@ from skiff.storage.cluster import Cluster
 from skiff.testing import ClusterFactory
 from tests.support.simulated_backups import Site, claim, contents, obj, workload
 
+pytestmark = pytest.mark.slow
 STARTED = "PATCH .*/replicasets/"
 
 

@@ -5,6 +5,7 @@ import pytest
 from apimachinery import Obj
 from tests.support.simulated_backups import Site, claim, contents, obj, workload
 
+pytestmark = pytest.mark.slow
 KINDS = "Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "CronJob"
 
 

@@ -94,6 +94,7 @@ def round_trip(
         upgrade()
 
 
+@pytest.mark.slow
 def test_the_sample_manifests(site: Site, cluster_factory: ClusterFactory) -> None:
     rules = definition("v1")
     rules["metadata"]["name"] = "prometheusrules.monitoring.coreos.com"

@@ -52,6 +52,7 @@ SOUND = (
 PROGRAMS = [ANYTHING.compile(text) for text in SOUND]
 
 
+@pytest.mark.slow
 @given(
     st.text(max_size=60) | st.lists(PIECES, max_size=25).map("".join) | st.lists(PIECES, max_size=25).map(" ".join),
     VALUES,

@@ -92,6 +92,7 @@ async def test_error_closes_stream_with_code(ends: ClientAndServer) -> None:
         assert 2 not in ends.handler.seen
 
 
+@pytest.mark.slow
 async def test_backpressure_blocks_stream(ends: ClientAndServer) -> None:
     receipts = ends.open(1, 10, size=40_000_000)
     arriving = asyncio.ensure_future(anext(receipts))

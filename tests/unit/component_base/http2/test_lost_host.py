@@ -13,7 +13,7 @@ from component_base.rpc import Code, RpcError
 from tests.support.hosts.host import network_host
 from tests.unit.component_base.http2.test_calls import ClientAndServer, Handler, hosted
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 
 
 async def _lose_the_network() -> list[Code]:

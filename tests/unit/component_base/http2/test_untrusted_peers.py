@@ -102,6 +102,7 @@ FRAMES = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(parts=st.lists(st.one_of(FRAMES, st.binary(max_size=40)), max_size=8), cut=st.integers(1, 50))
 @example(parts=[encode_frame(1, 4, 1, begin("/etcdserverpb.KV/Put")), encode_frame(0, 1, 1, b"\0\0\0\0\0")], cut=50)
@@ -313,6 +314,7 @@ NAMES = st.sampled_from(["a", "grpc-timeout", ":path", "x-long-name", "te"])
 BLOCKS = st.lists(st.tuples(NAMES, st.text(st.characters(max_codepoint=255), max_size=60)), max_size=6)
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(blocks=st.lists(BLOCKS, max_size=8), huffman=st.booleans())
 def test_blocks_of_another_encoder_are_read(blocks: list[list[tuple[str, str]]], huffman: bool) -> None:

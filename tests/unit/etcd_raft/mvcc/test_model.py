@@ -19,6 +19,7 @@ from etcd_raft.store.spill_files import SpillFiles
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft.mvcc.store_client import Reader, StoreClient
 
+pytestmark = pytest.mark.slow
 KEYS = st.sampled_from([b"a", b"aa", b"ab", b"b", b"ba", b"c", b"c\xff", b"d"])
 ENDS = st.sampled_from([b"", b"\0", b"b", b"c", b"d", b"ab"])
 #: Some are long enough to be packed, if they have a lease.

@@ -119,6 +119,7 @@ def test_half_of_the_open_files_stay_for_others(monkeypatch: pytest.MonkeyPatch,
     assert [kv.value for kv in client.range(b"0", b"1").kvs] == [value(number) for number in range(100)]
 
 
+@pytest.mark.slow
 def test_a_snapshot_does_not_keep_all_that_it_has_read_mapped(
     client: StoreClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -196,6 +196,7 @@ async def test_error_pages_do_not_override_a_denial_of_auth_url(tenants: Tenants
     assert await tenants.who("a.test/private") == ["401"]
 
 
+@pytest.mark.slow
 async def test_password_checks_have_a_cpu_budget(tenants: Tenants) -> None:
     many = "\n".join(f"user{number}:{SLOW_BCRYPT}" for number in range(35))
     for name, users in {"a": f"ann:{SLOW_BCRYPT}", "b": f"ann:{BCRYPT}", "c": many}.items():
@@ -211,6 +212,7 @@ async def test_password_checks_have_a_cpu_budget(tenants: Tenants) -> None:
     assert [await tenants.log_in(f"{name}.test", "secret") for name in "aaabc"] == [200, 200, 200, 200, 503]
 
 
+@pytest.mark.slow
 async def test_an_unknown_user_costs_as_much_as_a_wrong_password(tenants: Tenants) -> None:
     for name, hashed in {"a": SLOW_BCRYPT, "b": APR1}.items():
         tenants.secret(f"{name}/{name}", {"auth": f"ann:{hashed}".encode()})

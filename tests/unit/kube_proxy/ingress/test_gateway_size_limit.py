@@ -12,6 +12,7 @@ pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy
 HOSTS = " ".join(f"b{number}.test" for number in range(16))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("excess", ["rules", "claims", "certificates"])
 async def test_only_the_largest_namespace_is_rejected(tenants: Tenants, excess: str) -> None:
     tenants.gateway("infra/g", listener(allowed="All"), allowedListeners={"namespaces": {"from": "All"}})

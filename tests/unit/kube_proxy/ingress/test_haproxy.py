@@ -186,6 +186,7 @@ async def test_endpoints_change_while_new_files_are_read(
     await harness.until("foo.com", "two")
 
 
+@pytest.mark.slow
 async def test_a_connection_that_was_idle_during_changes_of_files_is_led_to_the_present_endpoints(
     harness: ProxyHarness,
 ) -> None:
@@ -205,6 +206,7 @@ async def test_a_connection_that_was_idle_during_changes_of_files_is_led_to_the_
         assert int(response.json()["name"]) in range(9, 12)
 
 
+@pytest.mark.slow
 async def test_no_change_of_files_is_lost_if_another_has_just_been(harness: ProxyHarness) -> None:
     harness.publish(WEB)
     await harness.proxy.sync()
@@ -373,6 +375,7 @@ async def test_no_document_is_blamed_for_global_failure(harness: ProxyHarness, m
     assert await harness.who("foo.com") == "web"
 
 
+@pytest.mark.slow
 async def test_port_conflict_does_not_block_other_ports(harness: ProxyHarness) -> None:
     harness.serve("web", "web")
     with socket.create_server(("127.0.0.1", 0)) as other:
@@ -389,6 +392,7 @@ async def test_port_conflict_does_not_block_other_ports(harness: ProxyHarness) -
     assert await harness.who("foo.com") == "web"
 
 
+@pytest.mark.slow
 async def test_port_conflict_reverts_runtime_updates(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     harness.servers = {name: Server(name) for name in "abc"}
     names = sorted("abc", key=lambda name: harness.servers[name].port)
@@ -414,6 +418,7 @@ async def test_port_conflict_reverts_runtime_updates(harness: ProxyHarness, monk
     assert {await harness.who("foo.com") for _ in range(12)} == set(names[1:])
 
 
+@pytest.mark.slow
 async def test_unexpected_error_is_retried(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kube_proxy.ingress.service.RETRY_SECONDS", 0.01)
     responses = iter([KeyError("odd")])
@@ -509,6 +514,7 @@ def test_values_cannot_inject_configuration(value: str) -> None:
         safe_token(value)
 
 
+@pytest.mark.slow
 async def test_no_request_fails_while_endpoints_and_routes_change(
     harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -119,6 +119,7 @@ async def test_external_names_reach_only_what_pods_may(tenants: Tenants, monkeyp
     assert await external(tenants, "nas.lan") == []
 
 
+@pytest.mark.slow
 async def test_external_name_backends(tenants: Tenants, harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(external_names, "REFRESH_SECONDS", 3600)
     tenants.ingress("b/web", "b.com")
@@ -135,6 +136,7 @@ async def test_external_name_backends(tenants: Tenants, harness: ProxyHarness, m
     assert await tenants.who("nas.com") == ["508"]
 
 
+@pytest.mark.slow
 async def test_silent_stream_lasts_until_its_client_leaves(
     harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

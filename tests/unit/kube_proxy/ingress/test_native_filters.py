@@ -110,6 +110,7 @@ def path_map(harness: ProxyHarness) -> str:
     return (harness.process.directory / routing_tables.PATH_MAP_FILE).read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_filters_equal_those_of_lua(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     rng = random.Random(seed)
@@ -133,6 +134,7 @@ async def test_filters_equal_those_of_lua(harness: ProxyHarness, monkeypatch: py
     assert {status for status, _, _ in results[0]} >= {200, 302, 403}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_tenants_are_routed_as_by_lua(tenants: Tenants, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     rng = random.Random(seed)

@@ -51,6 +51,7 @@ async def send(
     return 400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ingress_class", ["nginx", "skiff"])
 async def test_generated_targets(tenants: Tenants, harness: ProxyHarness, ingress_class: str) -> None:
     sites = Sites(tenants)
@@ -83,6 +84,7 @@ async def test_generated_targets(tenants: Tenants, harness: ProxyHarness, ingres
     assert served >= set(product(VERSIONS, ("h", "p", "open")))
 
 
+@pytest.mark.slow
 async def test_forms_of_targets(tenants: Tenants, harness: ProxyHarness) -> None:
     tenants.ingress("a/any", "/")
     assert await tenants.who("h/") == ["a"]

@@ -212,6 +212,7 @@ async def test_cors_filter(harness: ProxyHarness) -> None:
     assert "access-control-allow-credentials" not in open_to_all.headers
 
 
+@pytest.mark.slow
 async def test_request_mirroring_does_not_block(harness: ProxyHarness) -> None:
     copies = tuple(RequestMirror(RouteBackend("x", name), share) for name, share in (("one", 100_000), ("two", 50_000)))
     for name in ("one", "two"):
@@ -233,6 +234,7 @@ async def test_request_mirroring_does_not_block(harness: ProxyHarness) -> None:
     assert 5 < len(harness.servers["two"].seen) < 35
 
 
+@pytest.mark.slow
 async def test_timeouts_and_retries(harness: ProxyHarness) -> None:
     error, again = RetryPolicy((500,), 9), RetryPolicy((), 2)
     short: dict[str, Any] = {"backend_timeout": 0.3}

@@ -42,7 +42,10 @@ from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT
 from tests.unit.kube_proxy.ingress_harness import Server
 from tests.unit.kube_proxy.tenants import Tenants, listener, nginx
 
-pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it"),
+]
 SEEDS = range(*map(int, os.environ.get("INGRESS_SEEDS", "0:75").split(":")))
 #: Configurations in one HAProxy. Each has one port for a alone, and one for both namespaces.
 BATCH = 25

@@ -178,6 +178,7 @@ async def test_two_ports_with_the_same_route_have_tls_of_their_own(harness: Prox
     plain.close()
 
 
+@pytest.mark.slow
 async def test_the_name_in_an_applications_certificate_is_checked(harness: ProxyHarness) -> None:
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
     context.load_verify_locations(cadata=CLIENTS.certificate_pem.decode())

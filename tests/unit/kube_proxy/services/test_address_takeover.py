@@ -44,6 +44,7 @@ def serve(host: Host, prefix: str, network: NetworkConfig) -> socket.socket:
     return listener
 
 
+@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")
 @pytest.mark.parametrize("prefix", ["192.0.2.", "fd00::"])

@@ -278,6 +278,7 @@ def interrupted(template: Path, parent: Path, is_cross_device: bool, *words: str
         yield node
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_cross_device", [False, True])
 def test_an_interrupted_restore_resumes(template: Path, saved: Path, tmp_path: Path, is_cross_device: bool) -> None:
     for node in interrupted(template, tmp_path, is_cross_device, "restore", saved, "--yes"):
@@ -407,6 +408,7 @@ def test_each_copy_has_its_own_keys(node: Layout, tmp_path: Path) -> None:
     assert settings.require(first).node_external_ip == ""
 
 
+@pytest.mark.slow
 def test_a_copy_never_becomes_the_original_by_restoring_again(saved: Path, tmp_path: Path) -> None:
     copy = Layout.of(tmp_path)
     skiff(copy, "restore", saved)

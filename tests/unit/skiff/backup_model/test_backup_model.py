@@ -13,6 +13,8 @@ from skiff.backup.copy_choice import Candidate
 from skiff.storage import claim_restore, transfer
 from tests.unit.skiff.backup_model.machine import BackupMachine
 
+pytestmark = pytest.mark.slow
+
 
 def explore(examples: int, steps: int, **options: Any) -> None:
     limits = settings(max_examples=examples, stateful_step_count=steps, report_multiple_bugs=False, **options)

@@ -41,6 +41,7 @@ def test_only_mutating_commands_survive_broken_pipe(kind: str, code: int, is_don
     assert (tmp_path / "file").exists() is is_done
 
 
+@pytest.mark.slow
 def test_status_and_logs_ignore_broken_pipe(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path)
     layout.logs.mkdir(parents=True)

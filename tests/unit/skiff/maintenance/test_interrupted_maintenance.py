@@ -15,6 +15,7 @@ from tests.unit.skiff.maintenance import objects
 from tests.unit.skiff.maintenance.fake_cluster import FakeCluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "broken", "changed", "result"),
     [
@@ -54,6 +55,7 @@ async def test_a_crash_at_any_step_changes_nothing_about_the_result(
     assert step > 10
 
 
+@pytest.mark.slow
 async def test_a_cancellation_at_any_step_reboots_no_further_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -124,6 +124,7 @@ def test_remaining_nodes_are_listed(layout: Layout) -> None:
     assert "node w; https://m:6443 lists it until `kubectl delete node w`" in deletion_summary(layout)
 
 
+@pytest.mark.slow
 def test_delete_hint_warns_of_data_loss() -> None:
     """All strings except docstrings; most of them use `settings.PURGE`."""
     collected = []

@@ -129,6 +129,7 @@ def test_a_failed_write_is_reported_next_to_a_good_directory(tmp_path: Path, mon
     assert list(problems(findings)) == [f"disk of {layout.logs}"]
 
 
+@pytest.mark.slow
 def test_jobs_share_a_process_until_one_dies_or_hangs() -> None:
     def pid() -> list[int]:
         return [os.getpid()]
@@ -145,6 +146,7 @@ def test_jobs_share_a_process_until_one_dies_or_hangs() -> None:
     assert [type(outcome.error) for outcome in outcomes] == [TimeoutError, TimeoutError, type(None)]
 
 
+@pytest.mark.slow
 def test_a_volume_that_outlasts_a_round_is_measured_in_the_background(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

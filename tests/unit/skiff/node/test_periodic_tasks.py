@@ -15,6 +15,7 @@ from skiff.pki import certificates
 from tests.support.manual_clock import ManualClock
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.slow
 WANTED = ClusterSettings(node_name="n1", node_ip="10.0.0.1", server="https://10.0.0.1:6443")
 
 

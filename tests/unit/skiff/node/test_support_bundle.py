@@ -69,6 +69,7 @@ def test_only_listed_fields_remain() -> None:
     assert {"one", "two", "three"} <= set(objects.private_values(pod, False))
 
 
+@pytest.mark.slow
 def test_bundle_of_a_node_with_damaged_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(collection, "MAX_TEXT_BYTES", 4096)
     canary = secrets.token_hex(8)

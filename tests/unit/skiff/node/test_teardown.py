@@ -56,6 +56,7 @@ def network() -> Iterator[list[str]]:
         yield host.prefix
 
 
+@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")
 def test_only_own_firewall_rules_are_removed(network: list[str], tmp_path: Path) -> None:

@@ -20,6 +20,7 @@ from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.supervisor import launch, status
 from tests.unit.skiff import small_supervisor
 
+pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[4]
 NAMES = ("store", "cri_shim", "agent")
 PYTHON = {"1": f"{os.path.dirname(sys.executable)}/./{os.path.basename(sys.executable)}", "2": sys.executable}

@@ -74,6 +74,7 @@ def accepts_token(verifier: Layout, signer: Layout) -> bool:
     return jwt.is_signed_by_any(token, jwt.load_public_keys(verifier.pki / "sa.pub"))
 
 
+@pytest.mark.slow
 def test_nodes_trust_each_other_after_every_step_and_a_removed_one_is_left_out(first: Layout) -> None:
     second, removed = joined(first, "second"), joined(first, "removed")
     keys = ca_rotation.generate(SETTINGS, first, CLOCK)
@@ -90,6 +91,7 @@ def test_nodes_trust_each_other_after_every_step_and_a_removed_one_is_left_out(f
     assert rotation_record.verify(forged, Rotation, first) is None
 
 
+@pytest.mark.slow
 def test_a_pod_with_the_first_ca_verifies_apiservers_after_two_rotations(first: Layout, tmp_path: Path) -> None:
     pod, context = joined(first, "pod"), tmp_path / "config"
     context.write_bytes(first.admin_kubeconfig.read_bytes())
@@ -122,6 +124,7 @@ def test_a_crash_between_a_ca_certificate_and_its_key_is_repaired(
     assert trusts(first, first, "ca", "apiserver")
 
 
+@pytest.mark.slow
 def test_nodes_with_expired_cas_recover_without_talking_to_each_other(first: Layout) -> None:
     second = joined(first, "second")
     assert ca_rotation.extend_expired_cas(first, CLOCK) == []

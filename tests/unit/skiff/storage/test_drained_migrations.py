@@ -73,6 +73,7 @@ def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skiff.storage.volume_pods.POLL_SECONDS", 0)
 
 
+@pytest.mark.slow
 async def test_the_pod_stays_until_the_commit_despite_a_crash(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for step in itertools.count(1):
         cluster = DrainedCluster(tmp_path / str(step), monkeypatch)

@@ -16,6 +16,7 @@ from skiff.storage import transfer
 from tests.unit.skiff.storage.fake_cluster import MIGRATION, FakeCluster, KilledError
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [KilledError(), StatusError(403, "Forbidden", "denied"), asyncio.CancelledError()])
 async def test_no_write_is_lost_wherever_a_migration_is_interrupted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: Exception

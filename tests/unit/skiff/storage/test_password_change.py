@@ -225,6 +225,7 @@ def test_all_keys_of_the_old_password_go_and_the_others_are_named(site: Site) ->
     site.assert_only(NEW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("node", "ab")
 @pytest.mark.parametrize("second", [NEW, THIRD, OLD])
 def test_a_kill_after_any_step_locks_no_node_out_and_any_node_continues(tmp_path: Path, node: str, second: str) -> None:

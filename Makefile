@@ -18,18 +18,24 @@ export WORKERS LAB_NET
 TARGETS := $(shell sed -nE 's/^([a-z][a-z -]*):([^=].*)?$$/\1/p' Makefile)
 .PHONY: $(TARGETS) broken-venv
 
-HELP_COMMON := up down dev setup test verify check bench docs clean help
+HELP_COMMON := up down dev setup test check verify suites bench benchmarks docs clean help
 HELP_REST = $(filter-out $(HELP_COMMON),$(sort $(TARGETS)))
 HELP_RELEASE := release% publish-% next
 # Prints the title $(1), then the targets $(2) with their descriptions.
 help_group = echo '$(1):'; for target in $(2); do sed -n "s/^$$target:.*\#\# /  $$target\t/p" Makefile; done | expand -t 28; echo
+GATE_LIST = $(if $(BROKEN_VENV),python3,$(PY)) -m tools.gate
 
 help:                 ## list the targets
 	@$(call help_group,Common,$(HELP_COMMON))
 	@$(call help_group,Multi-node labs,$(filter lab-%,$(HELP_REST)))
 	@$(call help_group,Release,$(filter $(HELP_RELEASE),$(HELP_REST)))
 	@$(call help_group,Maintenance,$(filter-out $(HELP_RELEASE) lab-%,$(HELP_REST)))
-	@$(if $(BROKEN_VENV),python3,$(PY)) -m tools.gate help
+
+suites:               ## list the test suites, by tier
+	@$(GATE_LIST) $@
+
+benchmarks:           ## list the benchmarks
+	@$(GATE_LIST) $@
 
 setup: .venv/.ready   ## .venv, Python dependencies and (as root on Debian or Ubuntu) containerd, runc, nftables, CNI plugins
 	@bash deploy/setup/system-packages.sh
@@ -62,11 +68,11 @@ dev: .venv/.runtime   ## run a temporary cluster with simulated nodes, without r
 down:                 ## stop the cluster, keep its state
 	@.venv/bin/skiff down
 
-test: setup           ## the default suites, or SUITE=name
-	@$(PY) -m tools.gate test $(SUITE) $(CORES:%=--cores=%)
+test: setup           ## check, the fast tests and one real cluster; or TIER=slow, or SUITE=name
+	@$(PY) -m tools.gate test $(SUITE) $(TIER:%=--tier=%) $(CORES:%=--cores=%)
 
-verify: setup         ## every suite that this host can run, or those that the changes SINCE=commit touch; resumes
-	@$(PY) -m tools.gate verify $(SUITE) $(CORES:%=--cores=%) $(if $(SINCE),--since=$(SINCE))
+verify: setup         ## a night of suites, or those that the changes SINCE=commit touch, or TIER=release; resumes
+	@$(PY) -m tools.gate verify $(SUITE) $(TIER:%=--tier=%) $(CORES:%=--cores=%) $(if $(SINCE),--since=$(SINCE))
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
 	@$(PY) -m tools.gate test $@
@@ -79,7 +85,7 @@ bench: .venv/.ready   ## the benchmark NAME; UPSTREAM=directory with upstream's 
 	$(PY) -m tools.bench $(NAME) $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(ARGS)
 
 test-%:
-	$(error use `make test SUITE=$*`; `make help` lists the suites)
+	$(error use `make test SUITE=$*`; `make suites` lists the suites)
 
 bench-%:
 	$(error use `make bench NAME=$*`)

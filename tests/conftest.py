@@ -11,15 +11,15 @@ import gc
 import os
 import sys
 import tempfile
-from collections import Counter
-from collections.abc import Generator, Iterator, Sequence
-from pathlib import Path
+from collections.abc import Generator, Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from component_base.error_isolation import UNEXPECTED_ERRORS
 from tests.support.waiting import TIMEOUT_FACTOR
+
+pytest_plugins = ["tests.support.tiers"]
 
 settings.register_profile(
     "skiff",
@@ -43,29 +43,6 @@ os.environ["PATH"] += ":/usr/sbin:/sbin"  # on Debian, only root's has blkid
 EXCUSED = ("this host has no", "this runc does not know")
 #: As in the apiserver and the datastore. Python's default of 700 costs the most in tests that build large structures.
 GC_THRESHOLD = 50_000
-#: The marker of all tests in a directory. Elsewhere, files and tests have their own; pyproject.toml explains them.
-DIRECTORY_MARKERS = {
-    "addons": pytest.mark.opt_in,
-    "browser": pytest.mark.slow,
-    "docker_reference": pytest.mark.opt_in("SKIFF_TEST_DOCKER_REFERENCE"),
-    "e2e": pytest.mark.slow,
-    "e2e/guests": pytest.mark.opt_in("SKIFF_TEST_GUESTS"),
-    "e2e/rootless": pytest.mark.opt_in,
-    "e2e/runbooks": pytest.mark.opt_in,
-    "e2e/year": pytest.mark.opt_in("SKIFF_TEST_YEAR"),
-    "integration/cri_shim": pytest.mark.slow,
-    "integration/kubelet": pytest.mark.slow,
-    "networks": pytest.mark.opt_in,
-    "portable": pytest.mark.opt_in,
-    "registries": pytest.mark.opt_in,
-}
-#: How to run the tests that plain `pytest` leaves out. A test with several markers counts for the first one.
-HOW_TO_RUN = {
-    "opt_in": "`make suites` lists their suites, which prepare them",
-    "long": "add `-m long`",
-    "slow": "add `-m ''` to run the named tests whatever their marker, or run `sudo make test TIER=slow`",
-}
-_LEFT_OUT = pytest.StashKey[Counter[str]]()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -84,28 +61,6 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    if not item.path.is_relative_to(Path(__file__).parent):
-        return
-    for directory in item.path.relative_to(Path(__file__).parent).parents:
-        if marker := DIRECTORY_MARKERS.get(str(directory)):
-            item.add_marker(marker)
-
-
-def pytest_deselected(items: Sequence[pytest.Item]) -> None:
-    for item in items:
-        markers = [name for name in HOW_TO_RUN if item.get_closest_marker(name)]
-        item.config.stash.setdefault(_LEFT_OUT, Counter()).update(markers[:1])
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Says how to run the tests that were left out, unless the caller has chosen markers."""
-    if any(argument.startswith("-m") for argument in config.invocation_params.args):
-        return
-    for marker, count in sorted(config.stash.get(_LEFT_OUT, Counter()).items(), reverse=True):
-        terminalreporter.line(f"Left out {count} tests marked {marker}: {HOW_TO_RUN[marker]}.")
-
-
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Multiplies each test's time limit like the timeouts of what it waits for."""
@@ -115,15 +70,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         marker = item.get_closest_marker("timeout")
         seconds = marker.args[0] if marker else default
         item.add_marker(pytest.mark.timeout(seconds * TIMEOUT_FACTOR), append=False)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker("root") and os.geteuid() != 0:
-        pytest.skip("needs root")
-    for marker in item.iter_markers("opt_in"):
-        if unset := [name for name in marker.args if not os.environ.get(name)]:
-            pytest.skip(f"needs {' and '.join(unset)}; run its suite, which `make suites` lists")
 
 
 @pytest.fixture(autouse=True)

@@ -49,7 +49,7 @@ if [[ " ${missing[*]} " == *" buildah "* ]] && grep -qsx ID=debian /etc/os-relea
 if [[ $(id -u) -ne 0 ]] || ! command -v apt-get >/dev/null 2>&1; then
   echo "setup: missing on this machine: ${missing[*]}" >&2
   echo "setup: run 'make setup' as root on Debian or Ubuntu, or install these with your distribution's tool." >&2
-  echo "setup: going on without them; 'make check' and 'make test SUITE=unit' work, clusters do not." >&2
+  echo "setup: going on without them; 'make check' and 'make test SUITE=fast' work, clusters do not." >&2
   exit 0
 fi
 

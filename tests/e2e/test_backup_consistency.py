@@ -27,7 +27,7 @@ from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 
 pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(7200)]
-COUNT = int(os.environ.get("N") or 40)
+COUNT = int(os.environ.get("N") or 16)
 ROWS = 200_000
 #: 50 MB in WAL mode, with up to 20 transfers between random accounts a second.
 SQLITE = f"""

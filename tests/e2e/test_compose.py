@@ -8,7 +8,7 @@ from tests.support.hosts.host import SKIFF
 
 
 def test_volumes_migrations_and_ports_behave_as_in_docker(cluster: Cluster, tmp_path: Path) -> None:
-    # The default suites have no Docker Compose, and this sequence's file needs no normalization.
+    # CI has no Docker Compose, and this sequence's file needs no normalization.
     (tmp_path / "docker-compose").write_text('#!/bin/sh\ntest "$1" = version || cat compose.yaml\n')
     (tmp_path / "docker-compose").chmod(0o755)
 

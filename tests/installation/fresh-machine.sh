@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Run a command in a clone of what is committed, on a Debian that was installed a minute ago: with that release's Python,
 # containerd, runc and etcd, and with nothing that happens to be on this machine but its kernel, network and kubectl.
-# Usage: fresh-machine.sh [RELEASE] [COMMAND]     such as: fresh-machine.sh trixie "make test SUITE=unit"
+# Usage: fresh-machine.sh [RELEASE] [COMMAND]     such as: fresh-machine.sh trixie "make test SUITE=fast"
 # KEEP=DIRECTORY keeps the installation for reuse; MORE=PACKAGE,… adds packages; ARCH=arm64 needs qemu-user-static.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

@@ -6,11 +6,14 @@ import subprocess
 import pytest
 
 from tests.lint.test_conventions import PACKAGES, ROOT, text_of, tracked
+from tests.support.tiers import DIRECTORY_MARKERS
 from tools.gate.imports import related_files
 from tools.gate.listings import render_files
+from tools.gate.schedule import estimate_minutes
 from tools.gate.suites import LIST, Suite, load_benchmarks, load_suites
 
 SUITES = load_suites(ROOT / LIST)
+NIGHT_MINUTES = 9 * 60
 OTHER_PROJECTS_TARGETS = {"build", "manifests"}
 
 
@@ -30,14 +33,26 @@ def test_every_test_belongs_to_a_suite() -> None:
     commands = " ".join(suite.command for suite in SUITES.values()) + text_of(ROOT / "tests/installation/wheel.sh")
     named = [ROOT / path for path in re.findall(r"tests/[\w./]+", commands)]
     assert [file for file in tracked("tests/*/test_*.py") if not any(map(file.is_relative_to, named))] == []
-    switches = {
-        name for path in tracked("tests/*/conftest.py") for name in re.findall(r"SKIFF_TEST_\w+", text_of(path))
-    }
-    assert [name for name in switches if f"{name}=" not in commands] == []
+
+
+def test_every_opt_in_test_belongs_to_a_suite_that_selects_it() -> None:
+    # Another marker expression leaves them out.
+    commands = [suite.command for suite in SUITES.values() if not re.search(r'pytest[^\n]* -m "', suite.command)]
+    text = " ".join(commands) + text_of(ROOT / "tests/installation/wheel.sh")
+    named = [ROOT / path for path in re.findall(r"tests/[\w./]*[\w]", text.replace("tests/e2e/%s", ""))]
+    named += [ROOT / "tests/e2e" / name for name in re.findall(r" (test_\w+\.py)", text)]
+    opt_in = [file for file in tracked("tests/*/test_*.py") if re.search(r"pytest\.mark\.opt_in\b", text_of(file))]
+    opt_in += [ROOT / "tests" / name for name, marker in DIRECTORY_MARKERS.items() if marker.name == "opt_in"]
+    assert [path for path in opt_in if not any(map(path.is_relative_to, named))] == []
+
+
+def test_verify_fits_into_a_night_on_two_cores() -> None:
+    suites = [suite for suite in SUITES.values() if suite.tier != "release"]
+    assert estimate_minutes(suites, cores=2) <= NIGHT_MINUTES, "merge suites, give them `cores`, or move one to release"
 
 
 def test_every_package_is_checked_and_tested() -> None:
-    assert set(PACKAGES) <= set(SUITES["check"].command.split()) & set(SUITES["unit"].covers)
+    assert set(PACKAGES) <= set(SUITES["check"].command.split()) & set(SUITES["fast"].covers)
 
 
 @pytest.mark.slow

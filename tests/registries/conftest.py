@@ -76,9 +76,12 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     rows: dict[str, dict[str, str]] = defaultdict(dict)
     for outcome, text in (("passed", "yes"), ("xpassed", "yes"), ("xfailed", "no"), ("failed", "FAILED")):
         for report in terminalreporter.stats.get(outcome, ()):
+            if not report.nodeid.startswith("tests/registries/"):
+                continue
             name, _, parameters = report.nodeid.partition("::test_")[2].rstrip("]").partition("[")
             runtime, _, variant = parameters.partition("-")
             rows[f"{name.replace('_', ' ')} {variant}"][runtime] = text
-    terminalreporter.write_line(f"{'':75}{'shim':8}containerd")
+    if rows:
+        terminalreporter.write_line(f"{'':75}{'shim':8}containerd")
     for name, results in rows.items():
         terminalreporter.write_line(f"{name:75}" + "".join(f"{results.get(runtime, '-'):8}" for runtime in RUNTIMES))

@@ -21,8 +21,8 @@ from tools.gate.suites import LIST, Suite, load_suites
 
 CASE = "<testcase/>"
 SUITES = {
-    "first": 'default = true\ncovers = ["a"]\ncommand = "echo ran >> build/first"',
-    "flaky": 'default = true\ncovers = ["ab"]\ncommand = "test -e build/fixed; true"',
+    "first": 'tier = "fast"\ncovers = ["a"]\ncommand = "echo ran >> build/first"',
+    "flaky": 'tier = "fast"\ncovers = ["ab"]\ncommand = "test -e build/fixed; true"',
     "external": 'covers = []\nvariables = ["UNSET_SOURCES"]\ncommand = "true"',
 }
 Gate = Callable[..., tuple[int, dict[str, str]]]
@@ -60,7 +60,7 @@ def add_suite(name: str, keys: str) -> None:
 def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Gate:
     """Runs the gate in a new repository, and returns its exit code and table."""
     monkeypatch.chdir(tmp_path)
-    for name in ("ALLOW_SKIPS", "ONLY"):
+    for name in ("ALLOW_SKIPS", "ONLY", "SEED"):
         monkeypatch.delenv(name, raising=False)
     LIST.parent.mkdir()
     for name, keys in SUITES.items():
@@ -98,6 +98,57 @@ def test_verify_resumes_until_sources_or_variables_change(gate: Gate, monkeypatc
     assert gate("verify", "external")[0] == 1
 
 
+def test_each_command_runs_its_tiers_and_names_the_others(
+    gate: Gate, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for tier in ("slow", "nightly", "release"):
+        add_suite(tier, f'tier = "{tier}"\ncovers = []\ncommand = "true"')
+    assert set(gate("test")[1]) == {"first", "flaky"}
+    assert gate("test", "--tier=slow") == (0, {"slow": PASSED})
+    assert set(gate("verify")[1]) == {"first", "flaky", "slow", "nightly", "external"}
+    assert gate("verify", "--tier=release") == gate("test", "release") == (0, {"release": PASSED})
+    monkeypatch.setattr("sys.argv", ["gate", "test"])
+    main()
+    assert capsys.readouterr().out.splitlines()[-3:] == [
+        "Left out: the slow tier (slow). Run it with `make test TIER=slow`.",
+        "Left out: the nightly tier (external, nightly). Run it with `make verify`.",
+        "Left out: the release tier (release). Run it with `make verify TIER=release`.",
+    ]
+    add_suite("misspelled", 'tier = "nighly"\ncovers = []\ncommand = "true"')
+    with pytest.raises(ValueError, match="suite misspelled"):
+        gate("verify")
+
+
+def run_rounds(command: str, use_budget: bool) -> tuple[Result, list[str]]:
+    """Runs a random suite with a budget of ten minutes. Returns its result, and the seed of each round."""
+    seeds, results = Path("seeds"), []
+    seeds.write_text("")
+    script = f"echo $SEED >> seeds; {command}"
+    suite = Suite(name="random", description="", covers=(), minutes=10, random=True, command=script)
+    runner.run_suites([suite], 1, Path("."), lambda _, result: results.append(result), use_budget)
+    return results[0], seeds.read_text().split()
+
+
+@pytest.mark.usefixtures("gate")
+def test_random_rounds_get_new_seeds_and_a_failure_names_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    third_fails = "test $(wc -l < seeds) != 3; true"
+    result, seeds = run_rounds(third_fails, use_budget=True)
+    assert len(set(seeds)) == 3
+    assert (result.status, result.detail) == (FAILED, f"exit code 1, with SEED={seeds[2]}")
+    result, once = run_rounds(third_fails, use_budget=False)
+    assert (result.status, len({*seeds, *once})) == (PASSED, 4)
+    monkeypatch.setenv("SEED", "7")
+    assert run_rounds(third_fails, use_budget=True)[1] == ["7"]
+
+
+@pytest.mark.usefixtures("gate")
+def test_no_round_starts_that_would_exceed_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    # Assigning to SECONDS advances bash's clock: each round seems to take four minutes.
+    monkeypatch.setattr(runner, "ROUNDS", runner.ROUNDS.replace("  round\n", "  round; SECONDS=$((began + 240))\n"))
+    result, seeds = run_rounds("true", use_budget=True)
+    assert (result.status, len(seeds)) == (PASSED, 2)
+
+
 def test_verify_selects_by_changed_paths(gate: Gate) -> None:
     assert gate("verify", "--since=HEAD") == (0, {})
     Path("ab/new").touch()
@@ -122,10 +173,10 @@ def test_verify_selects_by_changed_paths(gate: Gate) -> None:
 )
 def test_schedule(waiting: str, running: str, expected: str | None) -> None:
     keys: dict[str, dict[str, Any]] = {
-        "short": {"minutes": 1, "cores": 1, "default": True},
-        "long": {"minutes": 5, "cores": 2, "default": True},
-        "build": {"minutes": 2, "cores": 1, "default": True},
-        "later": {"minutes": 9, "cores": 2, "default": True},
+        "short": {"minutes": 1, "cores": 1, "tier": "slow"},
+        "long": {"minutes": 5, "cores": 2, "tier": "slow"},
+        "build": {"minutes": 2, "cores": 1, "tier": "slow"},
+        "later": {"minutes": 9, "cores": 2, "tier": "slow"},
         "optional": {"minutes": 20, "cores": 1},
         "alone": {"minutes": 20},
     }

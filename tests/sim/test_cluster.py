@@ -1,6 +1,6 @@
 """Clusters in bad weather. Each seed is one run: `SIM_SEED=n` repeats it, `SIM_SEEDS=n` sets the number of runs.
 
-A run that fails prints its seed and the last events.
+`SIM_FIRST_SEED=n` shifts the seeds. A run that fails prints its seed and the last events.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from etcd_raft.raft.messages import Role
 from tests.sim.world import FaultRates, World
 
 SEEDS = int(os.environ.get("SIM_SEEDS") or 300)
+FIRST = int(os.environ.get("SIM_FIRST_SEED") or 0)
 ONLY = os.environ.get("SIM_SEED") or ""
 BATCHES = 10
 STORM_SECONDS = 12.0
@@ -23,7 +24,7 @@ STORM_SECONDS = 12.0
 def seeds(batch: int, base: int) -> list[int]:
     if ONLY:
         return [int(ONLY)] if batch == 0 else []
-    return [base + n for n in range(SEEDS) if n % BATCHES == batch]
+    return [FIRST + base + n for n in range(SEEDS) if n % BATCHES == batch]
 
 
 def calm(world: World) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from tests.sim.stack import Stack
 from tests.sim.storms import Storm
-from tests.sim.test_cluster import ONLY, SEEDS
+from tests.sim.test_cluster import FIRST, ONLY, SEEDS
 
 pytestmark = pytest.mark.slow
 BATCHES = 10
@@ -21,7 +21,10 @@ SHARE = 3
 @pytest.mark.parametrize("batch", range(BATCHES))
 @pytest.mark.timeout(0)
 def test_client_history_is_valid_under_faults(batch: int) -> None:
-    for seed in [int(ONLY)] if ONLY and not batch else range(SHARE * batch, 0 if ONLY else SEEDS, SHARE * BATCHES):
+    seeds = list(range(FIRST + SHARE * batch, FIRST + SEEDS, SHARE * BATCHES))
+    if ONLY:
+        seeds = [int(ONLY)] if batch == 0 else []
+    for seed in seeds:
         Storm(seed).run()
 
 

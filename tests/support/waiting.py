@@ -16,7 +16,7 @@ T = TypeVar("T")
 Description = str | Callable[[], str]
 
 SECONDS = 60.0
-#: The load average for each core that the timeouts allow for. `make test` causes nearly as much.
+#: The load average for each core that the timeouts allow for. `.ci/run` causes nearly as much.
 EXPECTED_LOAD = 8
 _LOAD = os.getloadavg()[0] / (os.cpu_count() or 1)
 #: Multiplies timeouts on a busy machine, or on a slow one such as an emulated one.

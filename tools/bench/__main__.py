@@ -1,4 +1,4 @@
-"""Runs a benchmark: `python -m tools.bench NAME [--help]`. `make help` lists them."""
+"""Runs a benchmark: `python -m tools.bench NAME [--help]`. `make benchmarks` lists them."""
 
 import importlib.util
 import os
@@ -17,7 +17,7 @@ if __name__ == "__main__":
         sys.exit()
     module = "tools.bench." + MODULES.get(which, which.replace("-", "_"))
     if importlib.util.find_spec(module) is None:
-        sys.exit(f"there is no benchmark {which!r}; `make help` lists them")
+        sys.exit(f"there is no benchmark {which!r}; `make benchmarks` lists them")
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # as under `skiff up`, components cache their bytecode
     for number in (signal.SIGTERM, signal.SIGHUP):  # components in their own sessions would not get these
         signal.signal(number, signal.default_int_handler)

@@ -1,4 +1,4 @@
 """Runs the suites of tests/suites.toml, for `make test` and `make verify`.
 
-It needs only the standard library, so that `make help` works in a fresh clone.
+It needs only the standard library, so that `make suites` works in a fresh clone.
 """

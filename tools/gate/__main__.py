@@ -1,4 +1,4 @@
-"""`python -m tools.gate help|test|verify [SUITE…]`, which the Makefile calls."""
+"""`python -m tools.gate suites|benchmarks|test|verify [SUITE…]`, which the Makefile calls."""
 
 import argparse
 import hashlib
@@ -13,12 +13,15 @@ from dataclasses import asdict, replace
 from pathlib import Path
 
 from tools.gate.imports import related_files
-from tools.gate.listings import help_text
+from tools.gate.listings import list_benchmarks, list_left_out, list_suites
 from tools.gate.results import FAILED, NOT_RUN, PASSED, Result, format_table
 from tools.gate.runner import REPORTS, run_suites
-from tools.gate.suites import Suite, load_suites
+from tools.gate.schedule import estimate_minutes
+from tools.gate.suites import TIERS, Suite, load_suites
 
 VERIFY_DIRECTORY = Path("build/verify")
+DEFAULT_TIERS = {"test": ["fast"], "verify": ["fast", "slow", "nightly"]}
+LISTINGS = {"suites": list_suites, "benchmarks": list_benchmarks}
 
 
 def test(suites: list[Suite], cores: float) -> int:
@@ -63,7 +66,10 @@ def verify(suites: list[Suite], cores: float) -> int:
 
     try:
         remaining = [suite for suite in suites if results[suite.name].status != PASSED]
-        run_suites(remaining, cores, VERIFY_DIRECTORY, on_result)
+        print(
+            f"Running {len(remaining)} suites, for about {estimate_minutes(remaining, cores):.0f} minutes.", flush=True
+        )
+        run_suites(remaining, cores, VERIFY_DIRECTORY, on_result, use_budgets=True)
     finally:
         counts = _report(results)
     return int(bool(counts[FAILED] or not counts[PASSED]))
@@ -92,35 +98,52 @@ def _changed_files(commit: str) -> list[str]:
 def _fingerprint(suite: Suite) -> str:
     """Identifies the sources and the variables of a run, so that one with ONLY=x does not count as a whole one."""
     changes = [(path, path.is_file() and path.read_bytes()) for path in map(Path, _changed_files("HEAD"))]
-    words = {"ONLY", "PYTEST_ADDOPTS", *re.findall(r"\b[A-Z][A-Z0-9_]*\b", f"{suite.command} {suite.description}")}
+    words = {
+        "ONLY",
+        "SEED",
+        "PYTEST_ADDOPTS",
+        *re.findall(r"\b[A-Z][A-Z0-9_]*\b", f"{suite.command} {suite.description}"),
+    }
     variables = [(name, os.environ.get(name, "")) for name in sorted(words)]
     return hashlib.sha256(repr((_git("rev-parse", "HEAD^{tree}"), changes, variables)).encode()).hexdigest()[:16]
 
 
-def main() -> int:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tools.gate")
-    parser.add_argument("action", choices=("help", "test", "verify"))
+    parser.add_argument("action", choices=("suites", "benchmarks", "test", "verify"))
     parser.add_argument("names", nargs="*")
+    parser.add_argument("--tier", action="append", choices=TIERS, help="run this tier instead of the action's own")
     parser.add_argument("--since", help="for verify: only the suites that the changes since this commit touch")
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else 0
     parser.add_argument("--cores", type=float, default=cores, help="the cores to fill; 0 runs one suite at a time")
     arguments = parser.parse_args()
+    if arguments.names and arguments.tier:
+        parser.error("give SUITE or TIER, not both")
+    return arguments
+
+
+def main() -> int:
+    arguments = _parse_arguments()
+    if arguments.action in LISTINGS:
+        print(LISTINGS[arguments.action]())
+        return 0
     suites = load_suites()
     if unknown := [name for name in arguments.names if name not in suites]:
-        sys.exit(f"there is no suite {unknown[0]!r}; `make help` lists them")
-    selected = [suites[name] for name in dict.fromkeys(arguments.names)]
-    if arguments.action == "help":
-        print(help_text())
-        return 0
-    if arguments.action == "test":
-        return test(selected or [suite for suite in suites.values() if suite.default], arguments.cores)
-    selected = selected or list(suites.values())
+        sys.exit(f"there is no suite {unknown[0]!r}; `make suites` lists them")
+    candidates = [suites[name] for name in dict.fromkeys(arguments.names or suites)]
     if arguments.since:
         changed = _changed_files(arguments.since)
         related = related_files(Path.cwd())
-        selected = [suite for suite in selected if suite.is_touched_by(changed, related)]
-        print(f"The changes since {arguments.since} touch: {' '.join(suite.name for suite in selected) or 'no suite'}")
-    return verify(selected, arguments.cores) if selected else 0
+        candidates = [suite for suite in candidates if suite.is_touched_by(changed, related)]
+        touched = " ".join(suite.name for suite in candidates)
+        print(f"The changes since {arguments.since} touch: {touched or 'no suite'}")
+    tiers = TIERS if arguments.names else arguments.tier or DEFAULT_TIERS[arguments.action]
+    selected = [suite for suite in candidates if suite.tier in tiers]
+    run = test if arguments.action == "test" else verify
+    exit_code = run(selected, arguments.cores) if selected else 0
+    if not arguments.tier:
+        print(list_left_out([suite for suite in candidates if suite.tier not in tiers]), end="")
+    return exit_code
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ def related_files(root: Path) -> dict[str, set[str]]:
     Those are its direct importers, the programs that it starts, and for a command the features that it uses.
     Indirect importers would select nearly every suite for every change.
     """
-    import grimp  # `make help` runs without the development packages
+    import grimp  # `make suites` runs without the development packages
 
     packages = {path.parent.name for path in root.glob("*/__init__.py")} - {"tests", "tools"}
     if not packages:

@@ -1,29 +1,50 @@
-"""Renders the list of suites for `make help`, CONTRIBUTING.md and the hosted workflows."""
+"""Renders the lists of suites and benchmarks for the terminal and for the hosted workflows."""
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
-from tools.gate.suites import LIST, load_benchmarks, load_suites
+from tools.gate.suites import LIST, TIERS, Suite, load_benchmarks, load_suites
 
 _WORKFLOWS = (".github/workflows/test.yml", ".github/workflows/verify.yml", ".gitlab-ci.yml")
 
 
-def help_text() -> str:
-    lines = ["Suites, for `make test SUITE=name`; `make test` runs those with a star; ONLY=pattern selects tests:"]
-    for suite in load_suites().values():
-        notes = ", ".join([f"{suite.minutes} min", *suite.prerequisites])
-        lines.append(f"{'*' if suite.default else ' '} {suite.name:<26}{suite.description} ({notes})")
-    lines += ["", "Benchmarks, for `make bench NAME=name`:"]
-    return "\n".join(lines + [f"  {name:<26}{text}" for name, text in load_benchmarks().items()])
+def list_suites() -> str:
+    lines = ["`make test SUITE=name` runs one suite, and ONLY=pattern selects some of its tests."]
+    suites = load_suites().values()
+    for tier, command in TIERS.items():
+        lines += ["", f"The {tier} tier, which `{command}` runs:"]
+        for suite in suites:
+            if suite.tier == tier:
+                notes = ", ".join([f"{suite.minutes} min", *suite.prerequisites])
+                lines.append(f"  {suite.name:<26}{suite.description} ({notes})")
+    return "\n".join(lines)
+
+
+def list_benchmarks() -> str:
+    lines = [f"  {name:<26}{text}" for name, text in load_benchmarks().items()]
+    return "\n".join(["`make bench NAME=name` runs one, and ARGS=--help shows its flags.", "", *lines])
+
+
+def list_left_out(suites: Sequence[Suite]) -> str:
+    """Returns a line for each tier that has some of `suites`, with the command that runs it."""
+    lines = []
+    for tier, command in TIERS.items():
+        names = [suite.name for suite in suites if suite.tier == tier]
+        if not names:
+            continue
+        which = ", ".join(names) if len(names) <= 10 else f"{len(names)} suites; `make suites` lists them"
+        lines.append(f"Left out: the {tier} tier ({which}). Run it with `{command}`.\n")
+    return "".join(lines)
 
 
 def render_files(root: Path) -> dict[Path, str]:
-    """Returns the text of each file that repeats the list, with its generated parts brought up to date."""
+    """Returns the text of each workflow, with its generated lists of suites brought up to date."""
     suites = load_suites(root / LIST).values()
-    push = [suite.name for suite in suites if suite.default or suite.on_push]
+    push = [suite.name for suite in suites if suite.guards_main or suite.on_push]
     matrices = {"push": push, "weekly": [suite.name for suite in suites if not (suite.variables or suite.name in push)]}
-    matrices["default"] = [suite.name for suite in suites if suite.default]
-    files = {
+    matrices["main"] = [suite.name for suite in suites if suite.guards_main]
+    return {
         root / name: re.sub(
             r"\[.*\]( # generated: (\w+))",
             lambda match: f"[{', '.join(matrices[match[2]])}]{match[1]}",
@@ -31,10 +52,3 @@ def render_files(root: Path) -> dict[Path, str]:
         )
         for name in _WORKFLOWS
     }
-    rows = ["| Suite | Tests | Minutes | Needs |\n", "|---|---|---|---|\n"]
-    for suite in suites:
-        name = f"**{suite.name}**" if suite.default else suite.name
-        summary = suite.description.partition(";")[0]
-        rows.append(f"| {name} | {summary} | {suite.minutes} | {', '.join(suite.prerequisites)} |\n")
-    guide = root / "CONTRIBUTING.md"
-    return files | {guide: re.sub(r"\| Suite \|.*\n(\|.*\n)*", lambda _: "".join(rows), guide.read_text())}

@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from tools.gate.results import FAILED, NOT_RUN, Result, evaluate
@@ -21,18 +22,39 @@ PRELUDE = """set -eo pipefail
 python() { "$GATE_PYTHON" "$@"; }
 pytest() { python -m pytest -q -m "" --junitxml="$REPORTS/$RANDOM$RANDOM.xml" $GATE_FLAGS ${ONLY:+-k "$ONLY"} "$@"; }
 """
+#: Runs the function `round` with new seeds, as long as another round like the last one fits into BUDGET_SECONDS.
+ROUNDS = """
+[ -z "$SEED" ] || BUDGET_SECONDS=0
+while true; do
+  export SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
+  echo "$SEED" > "$REPORTS/seed"
+  echo "Round with SEED=$SEED"
+  began=$SECONDS
+  round
+  ((SECONDS + (SECONDS - began) < BUDGET_SECONDS)) || break
+  SEED=
+done
+"""
 #: An unattended suite is interrupted after this many times its usual duration, but not before the minimum.
 #: The minimum allows for a slow and busy host. Most hangs end much earlier, at the time limit of their test.
 TIMEOUT_FACTOR, MIN_TIMEOUT_MINUTES = 6, 180
 #: An interrupted suite has this long to remove its clusters.
 KILL_AFTER_MINUTES = 5
 POLL_SECONDS = 0.05
+SELECTION = "SUITE", "TIER", "SINCE", "MAKEFLAGS"
+
+
+def _script(suite: Suite, use_budget: bool) -> str:
+    if not suite.random:
+        return PRELUDE + suite.command
+    budget = round(60 * suite.minutes) if use_budget else 0
+    return f"{PRELUDE}BUDGET_SECONDS={budget}\nround() (\n{suite.command}\n){ROUNDS}"
 
 
 def _environment(suite: Suite) -> dict[str, str]:
     tools = os.path.abspath(os.environ.get("TOOLS") or f"build/tools/{suite.name}")
     # A `make test` inside a suite must not inherit the selection.
-    inherited = {name: value for name, value in os.environ.items() if name not in ("SUITE", "SINCE", "MAKEFLAGS")}
+    inherited = {name: value for name, value in os.environ.items() if name not in SELECTION}
     # Tests start thousands of processes, each of which would compile the modules that have changed since `make setup`.
     inherited.pop("PYTHONDONTWRITEBYTECODE", None)
     return inherited | {
@@ -43,7 +65,7 @@ def _environment(suite: Suite) -> dict[str, str]:
         "REPORTS": str((REPORTS / suite.name).absolute()),
         "GATE_PYTHON": sys.executable,
         # Opt-in tests take minutes by design, which is no reason to print their stacks.
-        "GATE_FLAGS": "" if suite.default else "-o faulthandler_timeout=0",
+        "GATE_FLAGS": "" if suite.guards_main else "-o faulthandler_timeout=0",
     }
 
 
@@ -97,7 +119,7 @@ def _signals_deferred() -> Iterator[None]:
 class _Run:
     """A started suite. With `log`, it runs unattended: its output goes to that file, and its time is limited."""
 
-    def __init__(self, suite: Suite, log: Path | None) -> None:
+    def __init__(self, suite: Suite, log: Path | None, use_budget: bool) -> None:
         self.suite = suite
         self._reports = REPORTS / suite.name
         shutil.rmtree(self._reports, ignore_errors=True)
@@ -106,7 +128,7 @@ class _Run:
         self._log = log
         self._deadline = math.inf
         self._interrupted = False
-        command = ["bash", "-c", PRELUDE + suite.command]
+        command = ["bash", "-c", _script(suite, use_budget)]
         if log is None:
             self.process = subprocess.Popen(command, env=_environment(suite))
             return
@@ -147,6 +169,13 @@ class _Run:
         return False
 
     def result(self) -> Result:
+        result = self._evaluate()
+        seed = self._reports / "seed"
+        if result.status == FAILED and seed.exists():
+            return replace(result, detail=f"{result.detail}, with SEED={seed.read_text().strip()}")
+        return result
+
+    def _evaluate(self) -> Result:
         seconds = time.monotonic() - self._started
         if self._interrupted:
             return Result(FAILED, "exceeded its time limit", seconds=seconds)
@@ -156,10 +185,15 @@ class _Run:
 
 
 def run_suites(
-    suites: Sequence[Suite], cores: float, logs: Path | None, on_result: Callable[[Suite, Result], None]
+    suites: Sequence[Suite],
+    cores: float,
+    logs: Path | None,
+    on_result: Callable[[Suite, Result], None],
+    use_budgets: bool = False,
 ) -> None:
     """Runs as many suites at a time as fit on `cores`. Output goes to NAME.log in `logs`, or else to the terminal.
 
+    With `use_budgets`, a random suite runs rounds for its listed minutes; otherwise it runs one.
     After an exception such as KeyboardInterrupt, interrupts the running suites and waits until they have cleaned up.
     """
     waiting = list(suites)
@@ -173,7 +207,7 @@ def run_suites(
                 else:
                     # A suite that has started but is not yet listed would outlive the gate.
                     with _signals_deferred():
-                        runs.append(_Run(suite, logs / f"{suite.name}.log" if logs else None))
+                        runs.append(_Run(suite, logs / f"{suite.name}.log" if logs else None, use_budgets))
             elif ended := next((run for run in runs if run.has_ended()), None):
                 runs.remove(ended)
                 on_result(ended.suite, ended.result())

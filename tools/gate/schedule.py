@@ -12,11 +12,26 @@ OVERCOMMIT = 1.75
 def next_suite(waiting: Sequence[Suite], running: Sequence[Suite], cores: float) -> Suite | None:
     """Returns the suite to start now on a host with `cores`, or None if a running one has to end first.
 
-    The default suites end before any other starts. Among those that fit, the longest goes first.
+    The suites that guard main end before any other starts. Among those that fit, the longest goes first.
     """
-    defaults_remain = any(suite.default for suite in (*waiting, *running))
-    ready = [suite for suite in waiting if suite.default == defaults_remain]
+    guards_remain = any(suite.guards_main for suite in (*waiting, *running))
+    ready = [suite for suite in waiting if suite.guards_main == guards_remain]
     if running:
         free = OVERCOMMIT * cores - sum(suite.cores for suite in running)
         ready = [suite for suite in ready if suite.cores <= free]
     return max(ready, key=lambda suite: suite.minutes, default=None)
+
+
+def estimate_minutes(suites: Sequence[Suite], cores: float) -> float:
+    """Returns how long `suites` take on a host with `cores`, if each needs its listed minutes."""
+    waiting = list(suites)
+    running: list[tuple[float, Suite]] = []
+    now = 0.0
+    while waiting or running:
+        if suite := next_suite(waiting, [suite for _, suite in running], cores):
+            waiting.remove(suite)
+            running.append((now + suite.minutes, suite))
+        else:
+            running.sort(key=lambda entry: entry[0])
+            now, _ = running.pop(0)
+    return now

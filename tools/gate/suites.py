@@ -8,25 +8,35 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePath
 
 LIST = Path("tests/suites.toml")
+#: The tiers in the order in which they run, and the command of each.
+TIERS = {
+    "fast": "make test",
+    "slow": "make test TIER=slow",
+    "nightly": "make verify",
+    "release": "make verify TIER=release",
+}
 
 
 @dataclass(frozen=True, kw_only=True)
 class Suite:
     name: str
     description: str
-    #: The usual duration on two cores, roughly.
+    #: The usual duration on two cores, roughly. For a `random` suite, its time budget.
     minutes: float
     #: A bash script. `python` and `pytest` are those of .venv, and make's variables are in its environment.
     command: str
     #: Files and directories whose changes call for this suite, in addition to those that the command names.
     #: What they import counts too; see `imports.py`.
     covers: Sequence[str]
-    #: Whether `make test` runs the suite.
-    default: bool = False
+    #: One of TIERS. CI runs the first two for every change.
+    tier: str = "nightly"
+    #: Whether the command is one round of a random test, which gets a new SEED unless the user has set one.
+    #: `make verify` runs as many rounds as fit into `minutes`, and `make test` runs one.
+    random: bool = False
     #: The cores to reserve for it: at least its average use. Without this key it runs alone, which it must if it
     #: measures time, or shares a network namespace, cgroup or port with another suite.
     cores: float = math.inf
-    #: Whether the hosted workflows run it for each push, although `make test` does not.
+    #: Whether the hosted workflows run it for each push, although `.ci/run` does not.
     on_push: bool = False
     root: bool = False
     #: Variables that the user must set, since they name something that cannot be installed.
@@ -37,6 +47,14 @@ class Suite:
     conda: Mapping[str, str] = field(default_factory=dict)
     #: Prerequisite -> a bash command that succeeds if it is met.
     probes: Mapping[str, str] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        if self.tier not in TIERS:
+            raise ValueError(f"the tier of suite {self.name} must be one of {', '.join(TIERS)}, not {self.tier!r}")
+
+    @property
+    def guards_main(self) -> bool:
+        return self.tier in ("fast", "slow")
 
     @property
     def paths(self) -> list[str]:

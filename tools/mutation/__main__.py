@@ -62,7 +62,7 @@ def run_mutants(
         *PYTEST.split(),
         *PLUGINS.split(),
         "-m",
-        "not long and not root",
+        "not (long or opt_in or root)",
     ]
     try:
         has_finished = not subprocess.run([*command, *tests], timeout=seconds, stdin=subprocess.DEVNULL).returncode
@@ -103,9 +103,12 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=60, help="the time limit of each group (default: 60)")
     parser.add_argument("--resume", action="store_true", help="skip the mutants that an earlier run killed")
     parser.add_argument("--exhaustive", action="store_true", help="go on after a group has reached its minimum")
+    parser.add_argument("--sample", type=int, metavar="SEED", help="run only one of the groups, chosen by this seed")
     arguments = parser.parse_args()
     if unknown := set(arguments.groups) - set(groups):
         parser.error(f"no group {min(unknown)}; choose from {', '.join(groups)}")
+    if arguments.sample is not None:
+        arguments.groups = [arguments.groups[arguments.sample % len(arguments.groups)]]
     os.nice(5)
     seconds = 60 * arguments.minutes
     RESULTS.mkdir(parents=True, exist_ok=True)

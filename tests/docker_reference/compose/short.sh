@@ -1,4 +1,4 @@
-# The selection for the default suites. Its file has the form that `docker-compose config` prints.
+# The selection for CI. Its file has the form that `docker-compose config` prints.
 printf 'FROM skiff.local/toolbox\nVOLUME /data\n' > Dockerfile
 $ENGINE image build -t skiff.local/short . >&2
 cat > compose.yaml <<END

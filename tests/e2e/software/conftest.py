@@ -19,7 +19,7 @@ from tests.e2e.software import images
 from tests.e2e.software.trial import Trial
 
 SOURCES = os.environ.get("SKIFF_TEST_SOFTWARE", "")
-#: What the default suite runs: little, and from Debian and PyPI.
+#: What CI runs: little, and from Debian and PyPI.
 SHORT = "test_short.py"
 log = logging.getLogger(__name__)
 _rows: list[str] = []

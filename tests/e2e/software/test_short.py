@@ -1,4 +1,4 @@
-"""Programs of Debian and PyPI, for the default suite."""
+"""Programs of Debian and PyPI, for CI."""
 
 from __future__ import annotations
 

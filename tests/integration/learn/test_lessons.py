@@ -50,7 +50,7 @@ def stage(directory: Path, cluster: Cluster) -> LessonEnvironment:
     return LessonEnvironment(Lesson.read(directory), json.loads(cluster.kubeconfig.read_text()), True)
 
 
-#: `make test` runs every fourth lesson; `make test SUITE=lessons` runs all.
+#: CI runs every fourth lesson; `make test SUITE=lessons` runs all.
 LESSONS = [
     pytest.param(name, marks=[pytest.mark.long] if index % 4 or name == "gateway" else [])
     for index, name in enumerate(learn.lesson_names())

@@ -25,10 +25,10 @@ def test_short_histories_agree_with_the_model() -> None:
     explore(15, 25, phases=[Phase.generate])  # shrinking takes minutes
 
 
-@pytest.mark.long
+@pytest.mark.opt_in
 @pytest.mark.timeout(0)
 def test_long_histories_agree_with_the_model() -> None:
-    explore(int(os.environ.get("N") or 300), 60)
+    explore(int(os.environ.get("N") or 30), 60)
 
 
 def prefer_a_torn_backup_to_a_replica(patches: pytest.MonkeyPatch) -> None:

@@ -24,6 +24,7 @@ from tests.unit.kube_proxy.automatic_https import AcmeHarness
 from tests.unit.kube_proxy.ingress_harness import WEB, ProxyHarness, Server
 from tests.unit.kube_proxy.tenants import Tenants, nginx
 
+pytestmark = pytest.mark.slow
 harness = conftest.harness
 
 

@@ -151,6 +151,7 @@ def test_other_users_of_the_worker_are_kept_out(storage: Path) -> None:
     assert as_worker(storage, get) == [200, 401]
 
 
+@pytest.mark.slow
 def test_a_directory_is_neither_left_by_a_link_nor_filled(
     storage: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -235,6 +236,7 @@ def test_a_nodes_lock_holds_exactly_as_long_as_its_coordinator_lives(
     assert not path.exists()
 
 
+@pytest.mark.slow
 def test_a_node_finds_its_lock_until_it_is_removed(storage: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def request(method: str, name: str = "") -> tuple[int, bytes]:
         return gateway.handle(StorageRequest(0, method, f"/locks/{name}"), b"")
@@ -290,6 +292,7 @@ def test_restic_may_repeat_an_upload_whose_response_was_late(storage: Path, tmp_
     assert not restic.check("1/1").error
 
 
+@pytest.mark.slow
 def test_a_compressed_file_is_checked_to_its_end(storage: Path) -> None:
     restic, frame = open_restic(storage), b"\2" + subprocess.check_output(["zstd"], input=b"{}")
     key = RepositoryKey(restic.key())

@@ -14,6 +14,7 @@ from tests.support.waiting import eventually
 from tools.bench.large import Load
 
 
+@pytest.mark.slow
 def test_ctrl_c_stops_starting_server_with_short_message() -> None:
     command = ["env", "--default-signal=INT", sys.executable, "-m", "tools.bench", "creates"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, cwd=Path(__file__).parents[2]) as bench:

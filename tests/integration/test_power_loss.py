@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.cluster import need
 
+pytestmark = pytest.mark.slow
 SCRIPT = """
 truncate -s 320M image; mkfs.xfs -q image; mkdir disk; mount -o loop image disk
 "$0" -c "$1" old

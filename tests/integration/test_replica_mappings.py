@@ -31,6 +31,7 @@ ctypes.CDLL(None).pthread_exit(None)
 """
 
 
+@pytest.mark.slow
 async def test_a_mapping_that_is_writable_only_during_writes(site: LocalTransfers) -> None:
     path = site.live / "database"
     path.write_bytes(bytes(mmap.PAGESIZE))

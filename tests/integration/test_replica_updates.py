@@ -73,6 +73,7 @@ async def test_a_file_that_another_copy_shares_is_not_changed(
     assert describe_tree(site.destination.store.trash) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("node", [delta_sender, delta_receiver])
 async def test_a_reboot_writes_only_what_differs(
     site: LocalTransfers, monkeypatch: pytest.MonkeyPatch, node: object
@@ -88,6 +89,7 @@ async def test_a_reboot_writes_only_what_differs(
     assert (await site.replicate_idle()).outcomes[VOLUME] == Outcome()
 
 
+@pytest.mark.slow
 async def test_each_file_is_compared_now_and_then(site: LocalTransfers, monkeypatch: pytest.MonkeyPatch) -> None:
     await site.replicate_idle()
     damage(site.replica / FILE)
@@ -126,6 +128,7 @@ async def test_only_files_of_the_replica_that_fit_are_kept(site: LocalTransfers,
     assert differing_files.keep(site.copies, site.replica, paths, SIZE // 2) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_damaged", [True, False])
 async def test_a_replica_whose_update_is_stuck_can_be_dropped(
     site: LocalTransfers, monkeypatch: pytest.MonkeyPatch, is_damaged: bool
@@ -205,6 +208,7 @@ async def test_changes_that_exceed_the_memory_leave_the_replica_alone(
     await site.replicate_idle()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_dropped", [True, False])
 async def test_the_kubelet_completes_a_committed_update(site: LocalTransfers, is_dropped: bool) -> None:
     await site.replicate_idle()
@@ -223,6 +227,7 @@ async def test_the_kubelet_completes_a_committed_update(site: LocalTransfers, is
     assert os.listdir(site.destination.store.copies) == [VOLUME]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [b"link/marker", b"../marker", b"/marker", b"missing/marker", b"kept/marker", b""])
 async def test_a_forged_path_is_rejected_before_the_commit(site: LocalTransfers, path: bytes, tmp_path: Path) -> None:
     (site.live / "link").symlink_to(tmp_path)

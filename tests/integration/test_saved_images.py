@@ -20,6 +20,7 @@ from tests.support.forged_images import last_layer, runnable_image, with_last_la
 from tests.support.restic_repository import create_repository
 
 
+@pytest.mark.slow
 def test_the_id_of_a_saved_image_is_found_by_its_short_name(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path / "state")
     blobs = layout.containerd_root / "io.containerd.content.v1.content/blobs/sha256"

@@ -86,6 +86,7 @@ def test_a_copy_reads_only_the_volume(volumes: Path, stub: Stub) -> None:
         file_move_journal.copy(volumes / "pvc-a", volumes.parent / "host/copy")
 
 
+@pytest.mark.slow
 def test_a_restore_writes_only_to_its_target(volumes: Path, stub: Stub, tmp_path: Path) -> None:
     (tmp_path / "repository").mkdir()
     stub("restic", f"cd '{volumes}/pvc-a' && touch new host/new other/new ../new {tmp_path}/repository/new; true")
@@ -121,6 +122,7 @@ def test_a_program_cannot_undo_its_confinement(volumes: Path, privileged_xattrs:
     assert not (volumes / "new").exists()
 
 
+@pytest.mark.slow
 def test_a_backup_has_cap_sys_admin_only_for_trusted_attributes(volumes: Path, stub: Stub) -> None:
     stub("restic", f"grep CapEff /proc/self/status | cut -f2 >&2; {SUMMARY}")
     os.setxattr(volumes / "pvc-b/marker", "trusted.note", b"kept")
@@ -223,6 +225,7 @@ def test_a_volume_that_is_a_device_is_not_restored(volumes: Path, tmp_path: Path
         store.restore(snapshot, ["pvc-c"], tmp_path / "restored")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("destination", ["host", "host/missing/x"])
 @pytest.mark.parametrize("link", ["repository/worker-w", "repository"])
 @pytest.mark.parametrize("is_late", [False, True], ids=["before", "after-the-check"])

@@ -75,6 +75,7 @@ def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return run
 
 
+@pytest.mark.slow
 def test_only_skips_can_be_accepted(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("test_it.py").write_text("import pytest\ndef test_it(): pytest.skip('no browser')")
     add_suite("skipped", 'covers = []\ncommand = "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 pytest test_it.py"')
@@ -84,6 +85,7 @@ def test_only_skips_can_be_accepted(gate: Gate, monkeypatch: pytest.MonkeyPatch)
     assert gate("test") == (1, {"first": PASSED, "flaky": FAILED})
 
 
+@pytest.mark.slow
 def test_verify_resumes_until_sources_or_variables_change(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
     assert gate("verify") == (1, {"first": PASSED, "flaky": FAILED, "external": NOT_RUN})
     Path("build/fixed").touch()

@@ -143,6 +143,7 @@ def test_a_seed_replays_exactly() -> None:
     assert first.invariants.promised == second.invariants.promised
 
 
+@pytest.mark.slow
 def test_progress_despite_faults() -> None:
     """The runs must contain faults and progress; otherwise they would prove nothing."""
     worlds = [storm(seed, changes_members=False) for seed in range(1000, 1010)]

@@ -43,6 +43,7 @@ def test_deep_cgroups_are_removed(tree: Path) -> None:
     assert not (tree / "kubepods/pod1").exists()
 
 
+@pytest.mark.slow
 def test_a_deep_projected_volume_is_refreshed(tree: Path) -> None:
     payload = {"a/" * DEPTH + "file": FileProjection(b"text")}
     assert [write_atomically(tree, files) for files in (payload, payload, {})] == [True, False, True]

@@ -337,6 +337,7 @@ async def _exec(server: ApiServer) -> tuple[bytes, bytes]:
     return requested, echoed
 
 
+@pytest.mark.slow
 def test_new_node_requests_its_certificate(joined: ApiServer) -> None:
     fields = {"token-id": "abcdef", "token-secret": "0123456789abcdef", "usage-bootstrap-authentication": "true"}
     data = {key: base64.b64encode(value.encode()).decode() for key, value in fields.items()}

@@ -111,6 +111,7 @@ def api_service(namespace: str, server: HttpsServer) -> Obj:
     }
 
 
+@pytest.mark.slow
 def test_requests_are_proxied_to_extension_server(server: ApiServer, api: httpx.Client, other: HttpsServer) -> None:
     fetched = api.get(f"{ROOT}/namespaces/a/flunders/f?x=%2F&y", headers={"authorization": "Bearer secret"})
     assert fetched.json() == {"method": "GET", "path": f"{ROOT}/namespaces/a/flunders/f?x=%2F&y"}
@@ -146,6 +147,7 @@ def test_client_disconnect_closes_backend_connection(api: httpx.Client, other: H
     eventually(lambda: connection in other.ended)
 
 
+@pytest.mark.slow
 def test_connections_are_upgraded(server: ApiServer, api: httpx.Client, other: HttpsServer) -> None:
     del api
     address = ("127.0.0.1", int(server.url.rpartition(":")[2]))
@@ -165,6 +167,7 @@ def test_connections_are_upgraded(server: ApiServer, api: httpx.Client, other: H
     assert last(other, f"{ROOT}/x").headers["x-remote-user"] == "admin"
 
 
+@pytest.mark.slow
 def test_a_declined_upgrade_does_not_leave_the_front_proxys_connection_to_the_client(
     server: ApiServer, api: httpx.Client, other: HttpsServer
 ) -> None:
@@ -181,6 +184,7 @@ def test_a_declined_upgrade_does_not_leave_the_front_proxys_connection_to_the_cl
     assert b"invalid upgrade response: status code 200" in response
 
 
+@pytest.mark.slow
 def test_discovery_and_openapi_name_it(api: httpx.Client, other: HttpsServer) -> None:
     del other
     groups = [api_group["name"] for api_group in api.get("/apis").json()["groups"]]
@@ -206,6 +210,7 @@ def test_discovery_and_openapi_name_it(api: httpx.Client, other: HttpsServer) ->
     assert "unused" not in whole["definitions"]
 
 
+@pytest.mark.slow
 def test_a_server_that_cannot_be_reached(api: httpx.Client, namespace: str, other: HttpsServer) -> None:
     api.delete(f"/api/v1/namespaces/{namespace}/services/api")
     condition = eventually(lambda: found if (found := available(api))["status"] == "False" else None)

@@ -45,6 +45,7 @@ def converted(hook: ConversionWebhook) -> Obj:
     return definition(*versions, conversion={"strategy": "Webhook", "webhook": webhook})
 
 
+@pytest.mark.slow
 def test_objects_are_read_and_written_in_both_versions(
     api: httpx.Client, namespace: str, hook: ConversionWebhook
 ) -> None:

@@ -59,6 +59,7 @@ def test_items_name_no_kind_for_a_client_that_would_rather_have_protobuf(api: ht
         assert api.get("/api/v1/namespaces", headers={"accept": accepted}).json()["items"][0].keys() == fields
 
 
+@pytest.mark.slow
 def test_watches(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     assert api.post(path, json={"metadata": {"name": "a"}, "data": {"k": "v"}}).is_success
@@ -72,6 +73,7 @@ def test_watches(api: httpx.Client, namespace: str) -> None:
     assert (kind, metadata_of(message)["name"]) == ("PartialObjectMetadata", "a")
 
 
+@pytest.mark.slow
 def test_partial_metadata_of_custom_resources(api: httpx.Client, namespace: str) -> None:
     group = establish(api, definition(version()))
     path = collection(group, namespace)

@@ -236,6 +236,7 @@ def test_watch_times_out_with_bookmark(api: httpx.Client, namespace: str) -> Non
     assert list(short) == [], "the moment for a bookmark, two seconds before the end, has passed"
 
 
+@pytest.mark.slow
 def test_table_watch_sends_columns_once(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 2)
     accept = {"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}

@@ -226,6 +226,7 @@ def test_a_dry_run_leaves_nothing(api: httpx.Client, namespace: str) -> None:
     assert api.get(f"{path}/one").json() == created
 
 
+@pytest.mark.slow
 def test_bad_bodies_are_explained(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     headers = {"content-type": "application/json"}
@@ -287,6 +288,7 @@ def test_conditional_updates_need_a_revision(api: httpx.Client, namespace: str) 
     assert "metadata.resourceVersion: Invalid value: 0: must be specified for an update" in response.json()["message"]
 
 
+@pytest.mark.slow
 def test_protobuf_round_trip(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     only = {"accept": protobuf.MEDIA_TYPE}

@@ -48,6 +48,7 @@ async def serving(client: EtcdClient) -> None:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.slow
 async def test_a_range_is_read_in_pages_at_one_revision(client: EtcdClient) -> None:
     for number in range(7):
         await client.put(b"/p/%d" % number, b"v%d" % number)

@@ -189,6 +189,7 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
         assert (second.pki / key).read_bytes() != (first.pki / key).read_bytes(), "a new incarnation"
 
 
+@pytest.mark.slow
 def test_a_restore_imports_nothing_from_the_current_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("logging", "etcd_raft"):
         (tmp_path / f"{module}.py").write_text(f"open('{tmp_path}/ran', 'w')")

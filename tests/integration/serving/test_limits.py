@@ -112,6 +112,7 @@ async def until_closed(reader: asyncio.StreamReader) -> None:
 # -- All clients
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("credentials", [b"", TOKEN], ids=["anonymous", "authenticated"])
 async def test_pipelining_stops_while_responses_are_unread(rig: Rig, credentials: bytes) -> None:
     sizes = [MB] * 20 + list(range(600))
@@ -228,6 +229,7 @@ async def test_unsent_bytes_of_all_connections_are_limited_at_the_cost_of_the_la
     assert await body_size(other) == 5 * MB
 
 
+@pytest.mark.slow
 async def test_authenticated_slow_readers_are_never_evicted(rig: Rig) -> None:
     reader, _ = await rig.send(http1_request(f"/{30 * MB}", TOKEN))
     for _ in range(8):
@@ -295,6 +297,7 @@ async def test_the_address_with_most_connections_loses_its_oldest(rig: Rig, monk
         assert await body_size(reader) == 1
 
 
+@pytest.mark.slow
 async def test_legitimate_clients_queue_at_connection_limit(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("component_base.listening.budget.MAX_CONNECTIONS", 2)
     monkeypatch.setattr("component_base.listening.listener.GRACE_SECONDS", SECONDS)

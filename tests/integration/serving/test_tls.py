@@ -82,6 +82,7 @@ def reset(client: socket.socket) -> None:
     client.close()
 
 
+@pytest.mark.slow
 def test_connections_are_small_again_after_a_megabyte_each_way(rig: Rig) -> None:
     class Heap(ctypes.Structure):
         _fields_ = (("numbers", ctypes.c_size_t * 10),)

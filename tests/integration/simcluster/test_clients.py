@@ -57,6 +57,7 @@ def test_request_log_records_clients_and_changes(cluster: Cluster, core: Any) ->
     assert not cluster.recorded_requests()
 
 
+@pytest.mark.slow
 def test_injected_failures_respect_count(cluster: Cluster, core: Any) -> None:
     core.create_namespaced_config_map("default", MAP)
     cluster.inject_fault("patch", "cm", code=409, times=1)
@@ -115,6 +116,7 @@ def test_chaos_is_the_same_for_the_same_seed(cluster: Cluster, core: Any) -> Non
     assert "cluster.chaos(seed=3)" in cluster.diagnostics()
 
 
+@pytest.mark.slow
 async def test_an_operator_runs_in_the_tests_event_loop(cluster: Cluster) -> None:
     registry = kopf.OperatorRegistry()
     kopf.on.login(registry=registry)(kopf.login_with_kubeconfig)
@@ -140,6 +142,7 @@ async def test_an_operator_runs_in_the_tests_event_loop(cluster: Cluster) -> Non
     assert set(changes) == {"widgets.example.org"}
 
 
+@pytest.mark.slow
 def test_settle_reports_busy_clients(cluster: Cluster, core: Any) -> None:
     is_over = threading.Event()
 

@@ -69,6 +69,7 @@ def test_a_secret_for_an_account_gets_its_token(cluster: Cluster) -> None:
     cluster.wait("secret/key", "deleted")
 
 
+@pytest.mark.slow
 def test_a_deployment_becomes_available(cluster: Cluster) -> None:
     cluster.apply(deployment("web"))
     available = cluster.wait("deploy/web", "Available")
@@ -96,6 +97,7 @@ def test_root_ca_is_published_and_old_csrs_deleted(cluster: Cluster) -> None:
     cluster.wait("podcertificaterequest/r", "deleted")
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:Kubernetes version")  # newer than kr8s knows
 @pytest.mark.parametrize("turn", [1, 2])
 def test_each_test_has_an_empty_cluster(cluster: Cluster, turn: int) -> None:
@@ -278,6 +280,7 @@ def test_hpa_follows_pod_usage(cluster: Cluster) -> None:
     assert node["usage"] == {"cpu": "10m", "memory": "64Mi"}
 
 
+@pytest.mark.slow
 def test_claims_get_volumes(cluster: Cluster) -> None:
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     spec = deployment("db", 2)["spec"] | {
@@ -289,6 +292,7 @@ def test_claims_get_volumes(cluster: Cluster) -> None:
     assert [claim["status"]["phase"] for claim in cluster.list("pvc")] == ["Bound", "Bound"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("behind_a_service", [False, True])
 def test_a_webhook_in_the_tests_process(cluster: Cluster, behind_a_service: bool) -> None:
     class Webhook(BaseHTTPRequestHandler):

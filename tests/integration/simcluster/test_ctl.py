@@ -49,6 +49,7 @@ def test_local_ports_lead_to_pods(cluster: Cluster) -> None:
         forwarding.terminate()
 
 
+@pytest.mark.slow
 def test_csr_approval_and_denial(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     expected = build_csr(CertificateSubject(CLIENT_SIGNER, "anna"), ec.generate_private_key(ec.SECP256R1()))
     for name in ("anna", "bob"):
@@ -194,6 +195,7 @@ def test_only_force_skips_grace_period(cluster: Cluster) -> None:
     assert cluster.get("pod/web")["metadata"]["deletionGracePeriodSeconds"] == 1  # type: ignore[index]
 
 
+@pytest.mark.slow
 def test_apply_removes_dropped_fields(cluster: Cluster, tmp_path: Path) -> None:
     def apply(text: str, *flags: str) -> Obj:
         file = tmp_path / "map.yaml"
@@ -254,6 +256,7 @@ def test_apply_prunes_the_members_of_an_applyset(cluster: Cluster, tmp_path: Pat
     assert [name for name in "cdef" if cluster.get(f"configmap/{name}")] == ["d", "f"]
 
 
+@pytest.mark.slow
 def test_force_recreates_immutable_objects(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "map.yaml"
 
@@ -363,6 +366,7 @@ def test_apply_warns_of_changes_that_will_not_persist(
     assert "configmap/map is being deleted" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_an_error_of_diff_is_no_difference(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "web.yaml"
     file.write_text(WEB)
@@ -419,6 +423,7 @@ def test_a_drain_closes_all_nodes_before_pods_move(cluster: Cluster, capsys: pyt
     assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["cordoned"] * 2 + ["drained"] * 2
 
 
+@pytest.mark.slow
 def test_new_variables_come_after_those_that_they_may_name(cluster: Cluster) -> None:
     assert run(["create", "deployment", "web", "--image=one"]) == 0
     for words in ("HOST=db OLD=1 PORT=1", "URL=$(HOST):$(PORT) PORT=2 OLD- HOST=other"):
@@ -441,6 +446,7 @@ def test_diff_masks_changed_secret_values(cluster: Cluster, tmp_path: Path, caps
     assert "   user: '***'\n-  word: '*** (before)'\n+  word: '*** (after)'\n" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_file_without_a_version_replaces_kinds_that_demand_one(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "budget.yaml"
     file.write_text("{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: b}, spec: {minAvailable: 1}}")

@@ -66,6 +66,7 @@ def test_deleting_nothing_of_a_file_is_no_error(
     assert capsys.readouterr().out == "No resources found\n"
 
 
+@pytest.mark.slow
 def test_patch_reports_no_change(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.create(deployment("web"))
     assert run(["rollout", "status", "deploy/web"]) == 0

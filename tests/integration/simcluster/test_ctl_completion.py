@@ -1,5 +1,6 @@
 """Shell completion of both commands."""
 
+import pytest
 from click.shell_completion import ShellComplete
 
 from skiff.__main__ import root as skiff
@@ -14,6 +15,7 @@ def complete(line: str) -> list[str]:
     return [item.value for item in completion.get_completions(arguments, prefix)]
 
 
+@pytest.mark.slow
 def test_names_from_the_cluster_and_kubeconfig(cluster: Cluster) -> None:
     assert run(["create", "deployment", "web", "--image=web", "-n", "kube-public"]) == 0
     assert complete("skiffctl get pods -n kube-p") == ["kube-public"]

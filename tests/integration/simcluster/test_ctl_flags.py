@@ -56,6 +56,7 @@ def test_run_does_not_pass_over_expose(cluster: Cluster) -> None:
     assert cluster.get("pod/web") is None
 
 
+@pytest.mark.slow
 def test_logs_of_a_kubelet_that_is_not_trusted(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.create(pod("web", logs="hello\n"))
     cluster.wait("pod/web", "Ready")
@@ -65,6 +66,7 @@ def test_logs_of_a_kubelet_that_is_not_trusted(cluster: Cluster, capsys: pytest.
     assert stream.call_args.args[2] == {"container": "main", "insecureSkipTLSVerifyBackend": "true"}
 
 
+@pytest.mark.slow
 def test_can_i_matches_server(cluster: Cluster) -> None:
     assert run(["create", "rolebinding", "eve", "--clusterrole=cluster-admin", "--user=eve"]) == 0
     cluster.wait_until_idle()

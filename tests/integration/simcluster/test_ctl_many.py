@@ -52,6 +52,7 @@ def test_lists_come_in_parts(line: str, cluster: Cluster, capsys: Printed, monke
     assert recorded_verbs(cluster, line).count("list") == len(set(capsys.readouterr().out.splitlines())) == 3
 
 
+@pytest.mark.slow
 def test_why_reads_and_counts_the_cluster_once(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     deploy(cluster)
     deploy(cluster, "huge", "99")

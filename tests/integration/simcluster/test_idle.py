@@ -143,6 +143,7 @@ def test_idle_cluster_does_not_write(cluster: Cluster) -> None:
     assert not done
 
 
+@pytest.mark.slow
 def test_pdb_with_unknown_scale_warns_once(cluster: Cluster) -> None:
     cluster.apply(MORE)
     cluster.advance_clock(minutes=1)

@@ -93,6 +93,7 @@ def test_unknown_versions_and_gates_are_errors() -> None:
         Cluster(kubernetes_version="1.34", feature_gates="GenericWorkload=true")
 
 
+@pytest.mark.slow
 def test_the_option_repeats_only_tests_that_use_a_cluster(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text("def test_a(cluster): pass\ndef test_b(): pass\n")
     options = ["--collect-only", "-q", "--kubernetes-version=1.34", "--kubernetes-version=1.36"]

@@ -5,6 +5,7 @@ import subprocess
 import sys
 
 import httpx
+import pytest
 
 from skiff.testing import Cluster
 
@@ -20,6 +21,7 @@ def test_the_kubeconfig_is_private(cluster: Cluster) -> None:
     assert cluster.kubeconfig.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.slow
 def test_only_the_apiserver_gets_logs_from_the_simulated_kubelets(cluster: Cluster) -> None:
     cluster.simulate_pods("app=web", logs="private\n")
     cluster.apply(POD)

@@ -51,6 +51,7 @@ def test_an_operator_that_never_connects_times_out(cluster: Cluster) -> None:
         cluster.wait_until_idle(timeout=0.2)
 
 
+@pytest.mark.slow
 def test_an_operator_may_use_the_tests_kubeconfig(cluster: Cluster) -> None:
     with cluster.run_operator(["sh", "-c", f"{WATCH} --kubeconfig={cluster.kubeconfig}"]):
         cluster.wait_until_idle()

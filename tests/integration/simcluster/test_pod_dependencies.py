@@ -28,6 +28,7 @@ def status(cluster: Cluster, name: str) -> Obj:
     return (cluster.get(f"pod/{name}") or {})["status"]
 
 
+@pytest.mark.slow
 def test_missing_objects_block_any_image_until_they_exist(cluster: Cluster) -> None:
     item = {"secret": {"name": "db", "items": [{"key": "password", "path": "p"}]}}
     claim = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
@@ -70,6 +71,7 @@ def test_command_gets_environment_and_files(cluster: Cluster, monkeypatch: pytes
     assert "no-such-command" in cluster.diagnostics()
 
 
+@pytest.mark.slow
 def test_init_container_is_retried_and_shares_a_volume(cluster: Cluster) -> None:
     def init(container: Container) -> None:
         if cluster.get("secret/db") is None:  # while the test's thread is in a call, too
@@ -90,6 +92,7 @@ def test_init_container_is_retried_and_shares_a_volume(cluster: Cluster) -> None
     assert cluster.read_subresource("pod/p", "log") == "v2\n"
 
 
+@pytest.mark.slow
 def test_failing_function_exhausts_the_backoff_limit(cluster: Cluster) -> None:
     cluster.register_image("*", lambda container: container.env["MISSING"])
     spec = {"backoffLimit": 2, "template": {"spec": pod("", restartPolicy="Never")["spec"]}}

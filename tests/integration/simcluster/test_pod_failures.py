@@ -25,6 +25,7 @@ def container(found: Obj | None) -> Any:
     return found["status"]["containerStatuses"][0]
 
 
+@pytest.mark.slow
 def test_containers_crash_loop_until_fixed(cluster: Cluster) -> None:
     cluster.apply(deployment("db", 1))
     cluster.wait("deployment/db", "Available")
@@ -65,6 +66,7 @@ def test_restart_policy_determines_crash_handling(cluster: Cluster, policy: str,
     assert current_pod["status"]["phase"] == phase
 
 
+@pytest.mark.slow
 def test_pods_declare_simulated_failures(cluster: Cluster) -> None:
     cluster.create(pod("hungry", state="OOMKilled", exit_after="2"))
     cluster.create(pod("unknown", state="ImagePullBackOff"))

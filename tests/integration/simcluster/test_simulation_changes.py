@@ -134,6 +134,7 @@ def test_a_pod_is_ready_only_while_its_gate_is_open(cluster: Cluster) -> None:
         assert conditions(cluster, "pod/web")["Ready"][0] == status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_given_later", [False, True])
 def test_a_pod_fails_at_its_deadline(cluster: Cluster, is_given_later: bool) -> None:
     limited = pod("web")
@@ -164,6 +165,7 @@ def test_interrupted_call_response_is_discarded(cluster: Cluster, monkeypatch: p
     assert (cluster.get("node/node-1") or {})["kind"] == "Node"
 
 
+@pytest.mark.slow
 def test_pods_resume_after_failing_webhook_is_removed(cluster: Cluster) -> None:
     """As while the operator under test is restarted."""
     cluster.create(pod("old"))

@@ -26,6 +26,7 @@ def test_the_life_of_a_pod(cluster: Cluster) -> None:
     assert (last["type"], last["object"]["status"]["phase"]) == ("DELETED", "Succeeded")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("kubectl"), reason="there is no kubectl on this machine")
 def test_an_interactive_pod_fails_instead_of_hanging(cluster: Cluster) -> None:
     command = ["kubectl", "run", "b", "--image=busybox", "--restart=Never", "--rm", "-i", "--", "echo", "hi"]

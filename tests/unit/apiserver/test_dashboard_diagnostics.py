@@ -52,6 +52,7 @@ async def workers(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[list[Any]]:
         worker.kill()
 
 
+@pytest.mark.slow
 async def test_each_query_uses_only_its_own_credentials(workers: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
     front = DashboardMiddleware(api := FakeApi())
     own = JSON | {"authorization": "Bearer proxy"}

@@ -67,6 +67,7 @@ def seen(tracker: Tracker) -> list[Entry]:
     return [record.entry for record in tracker.unwritten(NOW + 1000).records.values()]
 
 
+@pytest.mark.slow
 def test_a_week_of_running_expires_history_but_a_wrong_clock_does_not(saved: Database) -> None:
     write(saved, EVENT)
     sample(saved, {NOW: 7000})
@@ -105,6 +106,7 @@ def test_a_flood_of_namespaces_is_bounded_and_spares_older_ones(saved: Database)
     assert read(saved, namespace_uid="1000")
 
 
+@pytest.mark.slow
 def test_memory_is_bounded_and_says_what_it_has_dropped() -> None:
     pending = Pending()
     for n in range(3000):

@@ -237,6 +237,7 @@ async def test_anonymous_requests_for_some_paths(tmp_path: Path) -> None:
             await chain.authenticate(Credentials({}, path=path))
 
 
+@pytest.mark.slow
 async def test_flags(issuer: Issuer, tmp_path: Path) -> None:
     ca = tmp_path / "ca.crt"
     ca.write_bytes(issuer.authority)

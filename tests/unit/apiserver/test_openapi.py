@@ -99,6 +99,7 @@ def test_old_clients_find_dry_run_and_field_validation_without_following_referen
     assert {"dryRun", "fieldValidation"} <= {param.get("name") for param in patch["parameters"]}
 
 
+@pytest.mark.slow
 def test_protobuf_openapi_deduplicates_parameters() -> None:
     data = gzip.decompress(document(BINARY, Catalog()))
     name = next(name for name in whole()["parameters"] if name.startswith("labelSelector-"))
@@ -107,6 +108,7 @@ def test_protobuf_openapi_deduplicates_parameters() -> None:
     assert data.count(f"#/parameters/{name}".encode()) > 100
 
 
+@pytest.mark.slow
 def test_incomplete_aggregated_spec_still_yields_protobuf() -> None:
     parameters = [{"name": "watch", "in": "query"}, {"name": "body", "in": "body"}, {}]
     terse = {"get": {}, "post": {"responses": {"200": {}}}, "parameters": parameters}

@@ -58,6 +58,7 @@ class Client:
         return schema_definitions
 
 
+@pytest.mark.slow
 async def test_documents_of_groups_that_are_gone_are_dropped() -> None:
     catalog, info = Catalog(), thing()
     client = Client(catalog)
@@ -70,6 +71,7 @@ async def test_documents_of_groups_that_are_gone_are_dropped() -> None:
     assert client._openapi._cache.keys() == {"apis/apps/v1", "version"}
 
 
+@pytest.mark.slow
 async def test_at_rest_nothing_remains_of_kinds_that_are_gone() -> None:
     catalog, info = Catalog(), thing()
     client, gone = Client(catalog), weakref.ref(info.custom)
@@ -82,6 +84,7 @@ async def test_at_rest_nothing_remains_of_kinds_that_are_gone() -> None:
     assert gone() is None
 
 
+@pytest.mark.slow
 async def test_a_document_follows_the_kinds_that_are_served() -> None:
     catalog = Catalog()
     client = Client(catalog)
@@ -112,6 +115,7 @@ async def test_the_binary_form_has_every_custom_kind_once() -> None:
     assert gzip.decompress(whole.document()).count(b"how much of it") == 1
 
 
+@pytest.mark.slow
 async def test_a_tag_changes_with_its_document_and_only_then() -> None:
     catalog = Catalog()
     client = Client(catalog)
@@ -123,6 +127,7 @@ async def test_a_tag_changes_with_its_document_and_only_then() -> None:
     assert (await client.get(whole, if_none_match=tags[whole]))[0] == 200
 
 
+@pytest.mark.slow
 async def test_concurrent_requests_share_document_build(monkeypatch: pytest.MonkeyPatch) -> None:
     created = Mock(return_value=gzip.compress(b'{"definitions":{}}'))
     monkeypatch.setattr(V2Document, "document", created)

@@ -62,6 +62,7 @@ def test_allowlist_accepts_broader_syntax_than_pods() -> None:
         assert TolerationSet(odd).covers(toleration)
 
 
+@pytest.mark.slow
 def test_tens_of_thousands_take_a_moment() -> None:
     many = [Toleration(f"k{number}", "Exists") for number in range(50_000)]
     assert len(merge_tolerations([*many, *many, Toleration("k", "Exists")])) == 50_001

@@ -87,6 +87,7 @@ def test_responses_and_incomplete_or_oversized_queries_are_dropped() -> None:
             wire.parse_query(data)
 
 
+@pytest.mark.slow
 def test_corrupted_messages_raise_no_other_error() -> None:
     rng, message = seeded(1), dns.message.make_query("example.org", "ANY", use_edns=0, id=1)
     valid_query, valid_response = message.to_wire(), response_to(message, *RECORDS).to_wire()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import asyncio
 import gc
@@ -88,10 +90,12 @@ def returned(case: str) -> int:
     return int(subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout)
 
 
+@pytest.mark.slow
 def test_fragmented_memory_is_released() -> None:
     assert returned("between_blocks") > 60_000_000, "of 120 MB nearly all was freed"
 
 
+@pytest.mark.slow
 def test_memory_is_released_after_second_compaction() -> None:
     assert returned("ten_minutes_later") > 60_000_000, "of 120 MB nearly all was freed"
 
@@ -100,9 +104,11 @@ def test_garbage_is_found_once_the_process_is_at_rest() -> None:
     assert returned("garbage") > 100_000_000, "of 120 MB"
 
 
+@pytest.mark.slow
 def test_caches_are_emptied_once_the_process_is_at_rest() -> None:
     assert returned("cached") > 40_000_000, "of 50 MB"
 
 
+@pytest.mark.slow
 def test_thread_memory_is_released() -> None:
     assert returned("of_threads") > 35_000_000, "of 45 MB"

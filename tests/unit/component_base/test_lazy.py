@@ -46,6 +46,7 @@ def test_lazy_module_must_exist() -> None:
         lazy_import("no_such_module_anywhere")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("service", ["apiserver", "cluster_dns", "controller_manager", "kube_proxy", "kubelet"])
 def test_services_do_not_load_the_command_line_of_their_http_client(service: str) -> None:
     program = f"import sys, {service}.__main__, kubeclient.rest; assert not {{'rich', 'pygments'}} & set(sys.modules)"

@@ -208,6 +208,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 def test_killing_the_reader_loses_and_doubles_nothing(tmp_path: Path) -> None:
     """The reader is killed in the middle of lines and writes; each new process continues where the last one stopped."""
     log = tmp_path / "c.log"

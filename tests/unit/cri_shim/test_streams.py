@@ -94,6 +94,7 @@ def test_header_bombs_and_huge_frames_close_connection() -> None:
         SpdyConnection().receive(struct.pack(">II", 1, 0xFFFFFF))
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=200), st.integers(1, 12), st.integers(0, 255))
 @settings(max_examples=300, deadline=None)
 def test_arbitrary_bytes_do_not_crash_parser(body: bytes, kind: int, flags: int) -> None:

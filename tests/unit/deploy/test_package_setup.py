@@ -5,9 +5,12 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 SETUP = Path(__file__).parents[3] / "deploy/package/setup"
 
 
+@pytest.mark.slow
 def test_only_unused_versions_are_deleted(tmp_path: Path) -> None:
     versions = tmp_path / "opt/skiff-cluster"
 

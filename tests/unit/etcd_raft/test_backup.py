@@ -45,6 +45,7 @@ def test_backup_round_trip(items: list[tuple[bytes, bytes]]) -> None:
     assert [(key, bytes(value)) for key, value in BoltReader(data).items(b"a")] == [(b"1", b"2")]
 
 
+@pytest.mark.slow
 def test_damage_is_an_error_and_never_a_crash() -> None:
     data = written(BoltWriter({b"k": lambda: [(b"%04d" % n, bytes(100)) for n in range(2000)]}))
     errors = 0

@@ -71,6 +71,7 @@ async def test_reading_stops_while_the_node_hangs_and_nothing_is_lost(pair: Pair
     await until(lambda: len(pair.receiver.received) == 30)
 
 
+@pytest.mark.slow
 async def test_a_member_whose_node_hangs_gives_no_receipts() -> None:
     pair = Pair(silence=1.0)
     pair.has_threads = True
@@ -102,6 +103,7 @@ async def test_delivery_stops_after_rejected_envelope(pair: Pair) -> None:
     assert not pair.receiver.received
 
 
+@pytest.mark.slow
 async def test_thread_failure_stops_member(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

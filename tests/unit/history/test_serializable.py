@@ -185,6 +185,7 @@ def histories(draw: st.DrawFn) -> tuple[list[Operation], CommitLog]:
     return operations, chronicle
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(histories())
 def test_the_checker_agrees_with_a_search_through_all_orders(history: tuple[list[Operation], CommitLog]) -> None:

@@ -290,6 +290,7 @@ def many_managers() -> None:
     assert len(new["metadata"]["managedFields"]) == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "work",
     [
@@ -313,6 +314,7 @@ def test_work_grows_with_the_body_not_with_its_square(work: Callable[[], None]) 
     work()
 
 
+@pytest.mark.slow
 def test_the_usual_pattern_for_tags_in_any_script_is_not_too_large() -> None:
     assert regex.search("größe 1", r"^[\p{L}\p{Z}\p{N}_.:/=+\-@]{0,256}$")
     assert "too large" in regex.pattern_error(r"\pL{1000}")

@@ -51,6 +51,7 @@ def test_non_boolean_result_is_rejected() -> None:
     assert evaluate("'a'").error == "compilation error: must evaluate to bool but got string"
 
 
+@pytest.mark.slow
 def test_too_costly_conditions() -> None:
     many = {"items": list(range(300))}
     cost = "object.items.all(x, object.items.all(y, object.items.all(z, true)))"

@@ -91,6 +91,7 @@ def network() -> Iterator[Network]:
         yield Network(stack)
 
 
+@pytest.mark.slow
 def test_the_setting_decides_who_reaches_unpublished_addresses(network: Network) -> None:
     ipv6 = {address for address in PRIVATE if ":" in address}
     for value, allowed in (
@@ -105,6 +106,7 @@ def test_the_setting_decides_who_reaches_unpublished_addresses(network: Network)
         assert_reaches(network.pod, {"192.168.1.2", "fd01::2", "10.96.0.1"}, set())
 
 
+@pytest.mark.slow
 def test_nodes_are_known_by_address_unless_they_must_use_wireguard(network: Network) -> None:
     network.sync(NEW_CLUSTER, peer="192.168.1.2")
     assert_reaches(network.neighbour, PUBLISHED | {address for address in PRIVATE if "." in address})
@@ -140,6 +142,7 @@ def test_direct_routes_use_the_node_ip(network: Network) -> None:
             assert receiver.recvfrom(1)[1][0] == source
 
 
+@pytest.mark.slow
 def test_containers_on_another_bridge_may_use_the_same_pod_cidr(network: Network) -> None:
     network.sync(NEW_CLUSTER)
     network.node.sh("sysctl -q net.bridge.bridge-nf-call-iptables=1; ip link add docker0 up type bridge")

@@ -86,6 +86,7 @@ def assert_reaches(source: PeerNode, target: PeerNode) -> None:
             assert receiver.recvfrom(4000)[1][0] == own
 
 
+@pytest.mark.slow
 def test_backends_and_addresses_change_in_place_and_leave_nothing_behind(hosts: list[PeerNode]) -> None:
     first, second = hosts
     snapshot = "ip -o link | cut -d: -f2; ip route show proto 157; ip -6 route show proto 157; nft list tables"

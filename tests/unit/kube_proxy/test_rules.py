@@ -212,6 +212,7 @@ def test_endpoints_of_gateways_can_count_several_times() -> None:
     assert targets == {"10.0.0.1": 1, "10.0.0.2": 3}
 
 
+@pytest.mark.slow
 def test_one_service_cannot_use_up_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """300 ports with 50 endpoints and session affinity kept the kernel busy for minutes."""
     monkeypatch.setattr(service_map, "MAX_ENDPOINTS", 600)

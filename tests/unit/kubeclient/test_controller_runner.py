@@ -242,6 +242,7 @@ async def test_a_deletion_is_seen_where_another_object_has_the_name_already() ->
     task.cancel()
 
 
+@pytest.mark.slow
 async def test_a_wait_for_the_caches_that_is_given_up_leaves_no_traceback(caplog: pytest.LogCaptureFixture) -> None:
     gc.collect()  # what other tests have left
     caplog.clear()

@@ -147,6 +147,7 @@ async def test_release_after_a_write_that_the_leader_has_not_seen(holder: str, e
     assert api.objects[path]["spec"]["holderIdentity"] == expected
 
 
+@pytest.mark.slow
 async def test_a_host_that_is_alone_renews_less_often() -> None:
     api, clock, others = MemoryApi(), ManualClock(1000.0), [0]
     leader = Candidate(

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import sys
 from apimachinery.errors import StatusError, not_found
@@ -25,6 +27,7 @@ except failures():
 """
 
 
+@pytest.mark.slow
 def test_api_error_does_not_import_httpx() -> None:
     result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
     assert result.stdout.split() == ["False", "True"]

@@ -82,6 +82,7 @@ def test_only_pods_with_limits_are_measured() -> None:
     assert not has_storage_limits(make_pod("a", **critical))
 
 
+@pytest.mark.slow
 async def test_pod_exceeding_volume_limit_is_evicted(bench: KubeletHarness) -> None:
     path = bench.pod("a", volumes=[{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}])
     await bench.until(lambda: bench.phase(path) == "Running")

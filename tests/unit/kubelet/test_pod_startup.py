@@ -60,6 +60,7 @@ async def test_no_container_starts_before_the_pods_policies_hold_and_its_address
     assert bench.runtime.calls.count("run_sandbox web") == 1
 
 
+@pytest.mark.slow
 async def test_restarts_back_off_ten_then_twenty_seconds(bench: KubeletHarness) -> None:
     path = bench.pod("a")
     await bench.until(lambda: bench.phase(path) == "Running")
@@ -141,6 +142,7 @@ async def test_image_is_pulled_once_and_reported(bench: KubeletHarness) -> None:
     assert bench.events.reasons[:2] == ["Pulling", "Pulled"]
 
 
+@pytest.mark.slow
 async def test_a_failing_pull_shows_as_error_and_then_as_back_off(bench: KubeletHarness) -> None:
     bench.runtime.fail["pull"] = "no such image"
     path = bench.pod("new")

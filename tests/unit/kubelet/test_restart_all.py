@@ -10,6 +10,7 @@ from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.test_pod_actions import RESTARTS_ALL
 
 
+@pytest.mark.slow
 async def test_one_container_restarts_the_pod_in_place(bench: KubeletHarness) -> None:
     spec = {
         "restartPolicy": "Never",

@@ -99,6 +99,7 @@ async def test_concurrent_pod_deletion_does_not_abort_wait(bench: KubeletHarness
     assert bench.phase(last) == "Failed"
 
 
+@pytest.mark.slow
 async def test_stuck_pod_blocks_only_for_its_grace_period(
     bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -185,6 +186,7 @@ async def logind(tmp_path: Path, message_bus: None) -> AsyncIterator[Logind]:
     bus.disconnect()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("dbus-daemon") is None, reason="needs dbus-daemon: run `make setup`")
 async def test_shutdown_is_inhibited_and_cancellable(bench: KubeletHarness, logind: Logind, tmp_path: Path) -> None:
     async def soon(condition: Callable[[], Any]) -> None:

@@ -215,6 +215,7 @@ async def test_a_claim_with_many_combinations_holds_others_up_only_once(
     assert await lab.pod("q", "c") != ""
 
 
+@pytest.mark.slow
 async def test_requests_for_all_devices_count_those_that_they_look_at(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:

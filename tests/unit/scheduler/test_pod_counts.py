@@ -131,6 +131,7 @@ def assert_single_node_results_match(table: NodeTable, profile: Profile, pod: Po
             assert plugin.filter(pod, alone).passing(alone)[0] == passing[row], f"{plugin.name} about {name}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_incremental_counts_match_recount(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pod_counts, "MAX_CACHED_QUERIES", 6)

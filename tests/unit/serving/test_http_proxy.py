@@ -108,6 +108,7 @@ async def https(app: Any, directory: Path) -> AsyncIterator[int]:
         await server.stop(0.0)
 
 
+@pytest.mark.slow
 def test_a_slow_client_that_pings_gets_every_byte_over_tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("component_base.listening.tls.CLOSING_SECONDS", 0.001)
     data = SWITCHED + random.Random(1).randbytes(12 << 20)

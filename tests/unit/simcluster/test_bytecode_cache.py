@@ -53,6 +53,7 @@ def news(directory: Path) -> int:
     return start(directory)[0]
 
 
+@pytest.mark.slow
 def test_second_start_uses_cache(tmp_path: Path) -> None:
     module = tmp_path / "made.py"
     module.write_text(MODULE)
@@ -64,6 +65,7 @@ def test_second_start_uses_cache(tmp_path: Path) -> None:
     assert news(tmp_path) > 0
 
 
+@pytest.mark.slow
 def test_results_are_forgotten_when_a_module_changes(tmp_path: Path) -> None:
     (tmp_path / "made.py").write_text(MODULE)
     assert start(tmp_path, "one")[1] == "None"
@@ -73,6 +75,7 @@ def test_results_are_forgotten_when_a_module_changes(tmp_path: Path) -> None:
     assert start(tmp_path, "three")[1] == "['two']"
 
 
+@pytest.mark.slow
 def test_results_are_forgotten_when_a_module_changes_that_only_the_first_start_needs(tmp_path: Path) -> None:
     (tmp_path / "made.py").write_text(MODULE)
     (tmp_path / "once.py").write_text("")

@@ -29,6 +29,7 @@ def run(fault: Callable[[], object]) -> set[tuple[str, str]]:
     return {(item.namespace, item.severity) for item in found}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [lambda: 1 / 0, lambda: os._exit(1), signal.pause], ids=["error", "exit", "hang"])
 def test_a_failure_stays_in_its_namespace(fault: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(namespace_checks, "CLUSTER_SECONDS", 0.2)

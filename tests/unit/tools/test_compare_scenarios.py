@@ -73,6 +73,7 @@ def test_where_the_endpoint_of_an_index_is_is_chance(pod: str, is_chance: bool) 
     assert (one == other) == is_chance
 
 
+@pytest.mark.slow
 def test_scenario_steps_are_executable() -> None:
     assert generate.random_scenario(3, 5) == generate.random_scenario(3, 5) != generate.random_scenario(3, 6)
     for scenario in [*generate.workloads().values(), *(generate.random_scenario(1, number) for number in range(200))]:

@@ -62,6 +62,7 @@ def test_any_text(text: str, value: Any) -> None:
         ANYTHING.compile(text).run({"a": value, "b": value, "c": [value]})
 
 
+@pytest.mark.slow
 @given(st.sampled_from(PROGRAMS), VALUES, VALUES, VALUES)
 def test_any_values(program: Any, a: Any, b: Any, c: Any) -> None:
     with contextlib.suppress(CelError):

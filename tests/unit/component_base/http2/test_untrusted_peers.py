@@ -325,6 +325,7 @@ def test_blocks_of_another_encoder_are_read(blocks: list[list[tuple[str, str]]],
             assert decoder.decode(encoder.encode(raw, huffman=huffman)) == tuple(block)
 
 
+@pytest.mark.slow
 @given(block=BLOCKS)
 def test_another_decoder_reads_our_blocks(block: list[tuple[str, str]]) -> None:
     decoded = Decoder().decode(hpack.encode(tuple(block)), raw=True)

@@ -218,6 +218,7 @@ def test_a_certificate_is_published_for_its_hosts() -> None:
     assert certificate.pem == (pair.certificate + pair.key).decode()
 
 
+@pytest.mark.slow
 def test_an_ingress_that_is_too_large_gets_an_event_and_keeps_its_routes() -> None:
     site = IngressHarness()
     pair = SERVER_CA.issue("foo.com", dns=[f"{number}.{'x' * 60}.com" for number in range(5000)])

@@ -173,6 +173,7 @@ def test_node_ports_block_a_load_balancer_but_external_ips_do_not() -> None:
     assert world.addresses("web") == ["2001:db8::1"]
 
 
+@pytest.mark.slow
 def test_a_service_with_too_many_ports_keeps_no_other_waiting() -> None:
     world = LoadBalancerHarness(nodes="a")
     world.service("huge", ports=[{"port": number, "protocol": "TCP"} for number in range(1, 8001)])

@@ -33,6 +33,7 @@ def written(key: bytes, value: bytes, revision: int, lease: int = 0, gets: bool 
     return request
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(
     st.lists(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ COUNTS = st.sampled_from([1, 127, 128, 16383, 16384, 2**21 - 1, 2**21, 2**63 - 1
 VALUES = st.binary(max_size=300) | st.sampled_from([127, 128, 16383, 16384, 2**21]).map(bytes)
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.binary(min_size=1, max_size=200), VALUES, COUNTS, COUNTS, COUNTS, st.integers(-(2**63), 2**63 - 1))
 def test_a_key_with_its_value(key: bytes, value: bytes, create: int, mod: int, version: int, lease: int) -> None:

@@ -91,6 +91,7 @@ async def test_auth_is_not_enforced_until_enabled(member: Member) -> None:
         await member.log_in("ann")
 
 
+@pytest.mark.slow
 async def test_roles_limit_user_access(member: Member) -> None:
     root = await member.enable()
     ann = await member.log_in("ann")
@@ -114,6 +115,7 @@ async def test_roles_limit_user_access(member: Member) -> None:
         await member.put(b"/a/1", Context())
 
 
+@pytest.mark.slow
 async def test_every_operation_of_a_transaction_is_authorized_at_any_depth(member: Member) -> None:
     await member.role("write-only", (rpc_pb2.Permission.WRITE, b"/w", b""))
     await member.user("bob", "write-only")
@@ -127,6 +129,7 @@ async def test_every_operation_of_a_transaction_is_authorized_at_any_depth(membe
             txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_txn=txn)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("range_end", [b"/c", b"\0"])
 async def test_a_watch_needs_permission_for_its_whole_range(member: Member, range_end: bytes) -> None:
     async def incoming() -> AsyncIterator[rpc_pb2.WatchRequest]:
@@ -139,6 +142,7 @@ async def test_a_watch_needs_permission_for_its_whole_range(member: Member, rang
     assert b"permission denied" in (first if isinstance(first, bytes) else first.SerializeToString())
 
 
+@pytest.mark.slow
 async def test_alarms_leases_and_compaction_need_authentication(member: Member) -> None:
     await member.enable()
     for call in (
@@ -161,6 +165,7 @@ async def test_history_is_compacted_by_administrators_and_by_the_clock(member: M
     assert member.store.keyspace.compacted == 3
 
 
+@pytest.mark.slow
 async def test_lease_keepalive_requires_write_permission(member: Member) -> None:
     root = await member.enable()
     StoreClient(member.store).propose(requests.encode_request(requests.LeaseGrant(7, 100)))
@@ -210,6 +215,7 @@ async def test_revoked_permissions_are_checked_on_apply(member: Member) -> None:
         client.propose(late)
 
 
+@pytest.mark.slow
 async def test_a_login_outlasts_changes_by_others(member: Member) -> None:
     root = await member.enable()
     logging_in = asyncio.ensure_future(member.log_in("ann"))
@@ -218,6 +224,7 @@ async def test_a_login_outlasts_changes_by_others(member: Member) -> None:
     await member.put(b"/a/1", await logging_in)
 
 
+@pytest.mark.slow
 async def test_only_administrators_see_the_state_of_authentication(member: Member) -> None:
     assert not (await member.auth.auth_status(rpc_pb2.Empty(), Context())).enabled
     root = await member.enable()
@@ -250,6 +257,7 @@ async def test_a_token_of_another_member_may_still_be_on_its_way(
     await member.put(b"/a/1", Context(token="new"))
 
 
+@pytest.mark.slow
 async def test_tokens_expire_when_idle_or_user_is_deleted(member: Member) -> None:
     root = await member.enable()
     with pytest.raises(RpcError, match="authentication failed, invalid user ID or password"):
@@ -270,6 +278,7 @@ async def test_tokens_expire_when_idle_or_user_is_deleted(member: Member) -> Non
         await member.put(b"/a/1", root)
 
 
+@pytest.mark.slow
 async def test_root_cannot_be_locked_out(member: Member) -> None:
     root = await member.enable()
     for refused in (

@@ -119,6 +119,7 @@ async def test_a_stream_of_requests_is_a_body_of_several_objects(store: Store) -
     assert (await store.client.post("/v3/lease/keepalive", content="")).text == ""
 
 
+@pytest.mark.slow
 async def test_a_token_stands_in_the_authorization_header(store: Store) -> None:
     await store.post("/v3/auth/user/add", {"name": "root", "password": "r"})
     await store.post("/v3/auth/role/add", {"name": "root"})

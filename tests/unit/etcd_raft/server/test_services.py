@@ -275,6 +275,7 @@ async def test_a_physical_compaction_lets_others_work_meanwhile(store: Connected
     assert most <= 1000
 
 
+@pytest.mark.slow
 async def test_large_response_yields_to_event_loop(store: Connected) -> None:
     keys = [b"%05d" % n for n in range(40_000)]
     await store.node.propose(requests.encode_request(rpc_pb2.TxnRequest(success=map(put_op, keys))))

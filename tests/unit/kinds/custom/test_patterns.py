@@ -105,6 +105,7 @@ def test_the_expansion_of_classes_is_bounded() -> None:
     assert error.endswith("expression too large")
 
 
+@pytest.mark.slow
 def test_expensive_patterns_use_bounded_memory() -> None:
     """RE2 remembers states while it searches: 1.5 MB for each of these if it may."""
 

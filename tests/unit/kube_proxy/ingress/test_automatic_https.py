@@ -54,6 +54,7 @@ def acme(tenants: Tenants) -> AcmeHarness:
     return AcmeHarness(tenants)
 
 
+@pytest.mark.slow
 async def test_only_owned_hosts_without_a_certificate_get_one(tenants: Tenants, acme: AcmeHarness, ca: FakeCa) -> None:
     tenants.put(CRDS, {"metadata": {"name": CERT_MANAGER_CRD}})
     tenants.ingress("a/plain", "plain.com", nginx(force_ssl_redirect="true"))
@@ -193,6 +194,7 @@ async def test_a_zone_that_is_rewritten_waits_for_the_opt_in(tenants: Tenants, a
     assert ca.hosts == ["*.wild.com"]
 
 
+@pytest.mark.slow
 async def test_only_admitted_owners_use_a_zone(tenants: Tenants, acme: AcmeHarness, ca: FakeCa) -> None:
     tenants.ingress("a/wild", "*.a.home.org")
     tenants.ingress("a/inner", "*.b.home.org")

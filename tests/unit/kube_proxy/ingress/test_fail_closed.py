@@ -26,6 +26,7 @@ ALLOW_AUTH = "skiff.dev/allow-auth-from"
 SLOW_BCRYPT = "$2y$10$abcdefghijklmnopqrstuuqflPDzB6gcMhKa1rZqKiun2YGL5sa2u"
 
 
+@pytest.mark.slow
 async def test_an_undecided_regular_expression_denies_that_request(tenants: Tenants) -> None:
     for host in ("a", "invalid", "typo", "space"):
         tenants.ingress(f"a/open-{host}", f"{host}.test/")
@@ -107,6 +108,7 @@ HARMLESS = {
 }
 
 
+@pytest.mark.slow
 async def test_access_control_of_other_controllers_closes_the_route(tenants: Tenants) -> None:
     tenants.is_down = True
     for number, (key, value) in enumerate(RESTRICTING.items()):
@@ -124,6 +126,7 @@ async def test_access_control_of_other_controllers_closes_the_route(tenants: Ten
         assert any(key in text and "status 503" in text for _, text in tenants.events)
 
 
+@pytest.mark.slow
 async def test_auth_url_needs_the_consent_of_another_namespace(tenants: Tenants) -> None:
     tenants.ingress("b/public", "b.test/oauth2")
     tenants.edit(NAMESPACES, "b", labels=TRUSTED)
@@ -139,6 +142,7 @@ async def test_auth_url_needs_the_consent_of_another_namespace(tenants: Tenants)
     assert await tenants.who("a.test/0", "c.test/") == ["a", "503"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "url", "service"),
     [
@@ -166,6 +170,7 @@ async def test_nothing_replaces_a_deleted_authentication_server(
     assert await tenants.who(rule, "h/admin") == ["c", "503"]
 
 
+@pytest.mark.slow
 async def test_the_host_header_names_only_the_host_that_is_routed(tenants: Tenants) -> None:
     tenants.ingress("a/open", "open/")
     tenants.ingress("a/any", "/", nginx(auth_url="http://a.a.svc/"))
@@ -176,6 +181,7 @@ async def test_the_host_header_names_only_the_host_that_is_routed(tenants: Tenan
     assert (await tenants.harness.client.get(url, extensions={"target": b"*x"})).status_code == 400
 
 
+@pytest.mark.slow
 async def test_an_auth_url_from_before_an_upgrade_works_until_it_changes(tenants: Tenants) -> None:
     tenants.ingress("b/public", "b.test/")
     tenants.edit(SERVICES, "b", annotations={ALLOW_AUTH: "*"})
@@ -235,6 +241,7 @@ async def test_an_unknown_user_costs_as_much_as_a_wrong_password(tenants: Tenant
         assert [await tenants.log_in(host, "secret", user=user) for user in ("bob", "ann")] == [401, 200]
 
 
+@pytest.mark.slow
 async def test_the_rate_limit_counts_denied_requests(tenants: Tenants) -> None:
     tenants.ingress("a/shop", "a.test/", nginx(auth_url=f"http://a.a.svc/{REFUSES}", limit_rps="1"))
     responses = await tenants.who(*["a.test/"] * 15)
@@ -242,6 +249,7 @@ async def test_the_rate_limit_counts_denied_requests(tenants: Tenants) -> None:
     assert len(tenants.harness.servers["a"].seen) == responses.count("401")
 
 
+@pytest.mark.slow
 async def test_passwords_stay_in_their_namespace(tenants: Tenants) -> None:
     tenants.secret("a/b-c", {"auth": f"ann:{BCRYPT}".encode()})
     tenants.secret("a-b/c", {"auth": f"ann:{BCRYPT[:-5]}other".encode()})
@@ -252,6 +260,7 @@ async def test_passwords_stay_in_their_namespace(tenants: Tenants) -> None:
     assert [await tenants.log_in(f"{name}.test", "secret") for name in "abc"] == [200, 401, 503]
 
 
+@pytest.mark.slow
 async def test_annotations_and_paths_never_become_configuration(tenants: Tenants) -> None:
     valid = {name: value for case, _ in CASES for name, value in case.items() if name not in OURS}
     unsupported = "server-snippet", "mirror-target", "mirror-host", "auth-tls-match-cn", "auth-proxy-set-headers"
@@ -299,6 +308,7 @@ def client(version: ssl.TLSVersion) -> ssl.SSLContext:
     return context
 
 
+@pytest.mark.slow
 async def test_a_client_is_verified_by_the_ca_of_the_listener_that_serves_it(harness: ProxyHarness) -> None:
     ours, theirs = (ClientCertValidation(ca.certificate_pem.decode()) for ca in (tls.CLIENTS, tls.UNTRUSTED_CA))
     overlapping = (SiteCertificate(tls.pem("b.test"), ("b.test", "x.a.test")),)
@@ -386,6 +396,7 @@ def test_allowing_one_address_family_does_not_allow_the_other(family: str) -> No
     assert filters.admission.allowed == (family,)
 
 
+@pytest.mark.slow
 async def test_only_the_cluster_domain_names_services(tenants: Tenants, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("controller_manager.addons.ingress.external_names.look_up", lambda name: ())
     tenants.ingress("a/default", "default.test", nginx(auth_url="http://a.a.svc.cluster.local/"))

@@ -37,6 +37,7 @@ async def test_an_internal_connection_carries_one_request(tenants: Tenants, harn
     assert [row[names.index("conn_tot")] for row in rows if row[0] == "inside"] == ["3"]
 
 
+@pytest.mark.slow
 async def test_a_subrequest_has_a_limited_number_of_headers(tenants: Tenants, harness: ProxyHarness) -> None:
     tenants.ingress("a/auth", "h/", nginx(auth_url="http://a.a.svc/"))
     await tenants.sync()

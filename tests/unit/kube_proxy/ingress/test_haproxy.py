@@ -36,6 +36,7 @@ from tests.unit.kube_proxy.ingress_harness import SLICES, WEB, ProxyHarness, Ser
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
+@pytest.mark.slow
 async def test_host_and_path_matching_follows_spec(harness: ProxyHarness) -> None:
     routes = {
         "foo.com": (
@@ -126,6 +127,7 @@ async def test_endpoints_update_without_reload(harness: ProxyHarness) -> None:
     assert not loads
 
 
+@pytest.mark.slow
 async def test_routes_to_known_services_update_without_reload(harness: ProxyHarness) -> None:
     harness.serve("web", "web")
     harness.serve("new", "new")
@@ -150,6 +152,7 @@ async def test_routes_to_known_services_update_without_reload(harness: ProxyHarn
     assert await harness.who("b.com", "/a;b/c") == "new"
 
 
+@pytest.mark.slow
 async def test_next_request_uses_new_endpoints(harness: ProxyHarness) -> None:
     harness.serve("web", "one")
     harness.publish(WEB)
@@ -162,6 +165,7 @@ async def test_next_request_uses_new_endpoints(harness: ProxyHarness) -> None:
     assert await harness.who("foo.com") == "two"
 
 
+@pytest.mark.slow
 async def test_endpoints_change_while_new_files_are_read(
     harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -242,6 +246,7 @@ async def test_a_web_socket_outlives_a_change_of_the_routes(harness: ProxyHarnes
     server.close()
 
 
+@pytest.mark.slow
 async def test_open_connections_do_not_keep_any_number_of_old_workers(
     harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -300,6 +305,7 @@ async def test_grpc_calls_pass_with_their_streams_and_trailers(harness: ProxyHar
     await server.stop(0)
 
 
+@pytest.mark.slow
 async def test_each_host_has_its_certificate(harness: ProxyHarness) -> None:
     harness.serve("web", "web")
     ca = CertificateAuthority.create("test")
@@ -345,6 +351,7 @@ async def test_host_names_instead_of_addresses_are_no_endpoints(harness: ProxyHa
     assert await harness.who("foo.com") == "web"
 
 
+@pytest.mark.slow
 async def test_invalid_documents_do_not_block_others(harness: ProxyHarness) -> None:
     harness.serve("web", "web")
     harness.publish(WEB, name="x.host", certificates=(SiteCertificate("x", ("a b",)),))
@@ -478,6 +485,7 @@ def test_targets_keep_their_places() -> None:
     )
 
 
+@pytest.mark.slow
 async def test_pending_updates_do_not_leak_to_next_worker(
     harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -21,6 +21,7 @@ from tests.unit.kube_proxy.tenants import CA, SERVICES, Tenants, nginx
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
+@pytest.mark.slow
 async def test_trusted_proxies(tenants: Tenants, harness: ProxyHarness) -> None:
     async def trust(cidrs: str) -> None:
         harness.apply(harness.settings, {"metadata": {"name": "s"}, "data": {"ingressTrustedProxies": cidrs}})

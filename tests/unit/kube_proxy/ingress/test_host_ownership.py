@@ -52,6 +52,7 @@ async def test_a_gateway_keeps_its_hosts_and_a_wildcard_its_names(tenants: Tenan
     assert conditions["Programmed"] == "False"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_down", [False, True])
 async def test_ownership_survives_edits_renames_and_restarts(tenants: Tenants, is_down: bool) -> None:
     tenants.certificate("a/right", "shop.test")
@@ -81,6 +82,7 @@ async def test_a_listener_keeps_its_host_without_its_certificate(tenants: Tenant
     assert await tenants.who("shop.test/") == ["404"]
 
 
+@pytest.mark.slow
 async def test_no_other_namespace_replaces_a_certificate(tenants: Tenants) -> None:
     tenants.certificate("b/exact", "a.home.test", "d.home.test")
     for name in "abc":
@@ -96,6 +98,7 @@ async def test_no_other_namespace_replaces_a_certificate(tenants: Tenants) -> No
     assert served_certs == ["a/tls-a", "b/tls-b", "c/tls-c", "b/exact"]
 
 
+@pytest.mark.slow
 async def test_only_the_owner_shares_a_host_and_can_take_that_back(tenants: Tenants) -> None:
     tenants.ingress("a/shop", "shop.test/a", {SHARE: "b, d"})
     tenants.ingress("b/guest", "shop.test/b", {SHARE: "c"})
@@ -124,6 +127,7 @@ async def test_hosts_shared_before_an_upgrade_stay_shared(tenants: Tenants) -> N
     assert any(why == "HostSharedSinceUpgrade" and f"{SHARE}=b,c,d," in text for why, text in tenants.events)
 
 
+@pytest.mark.slow
 async def test_acme_solvers_work_without_giving_tenants_foreign_certificates(tenants: Tenants) -> None:
     """With the annotations and paths of cert-manager's pkg/issuer/acme/http."""
     solver = {**nginx(whitelist_source_range="0.0.0.0/0,::/0"), "nginx.org/mergeable-ingress-type": "minion"}

@@ -67,6 +67,7 @@ def sites(tenants: Tenants) -> Sites:
     return Sites(tenants)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cause", [REGEX, nginx(rewrite_target="/new"), nginx(rewrite_target="/?unsupported")])
 async def test_one_ingress_makes_expressions_of_all_protected_paths(sites: Sites, cause: Annotations) -> None:
     sites.add("h/", cause)
@@ -141,6 +142,7 @@ async def test_all_classes_of_a_host_are_one_server_but_gateways_keep_their_matc
     assert await sites.tenants.harness.who("h", "/files/gateway") == "a"
 
 
+@pytest.mark.slow
 async def test_tenants_neither_open_nor_close_each_others_routes(sites: Sites) -> None:
     for host in ("own", "", "shared"):
         sites.add(f"{host}/", SHARED if host == "shared" else None)
@@ -174,6 +176,7 @@ async def test_a_restriction_of_the_server_closes_the_host(sites: Sites, restric
     assert "UnsupportedAccessControl" in sites.tenants.reasons
 
 
+@pytest.mark.slow
 async def test_external_authentication_and_rate_limits(sites: Sites) -> None:
     sites.add("h/")
     sites.add("h/check")
@@ -184,6 +187,7 @@ async def test_external_authentication_and_rate_limits(sites: Sites) -> None:
     assert "429" in {await sites.tenants.harness.who("h", "/login.php") for _ in range(30)}
 
 
+@pytest.mark.slow
 async def test_request_headers_that_ingress_nginx_removes(sites: Sites) -> None:
     sites.add("map/")
     sites.add("lua/", REGEX)
@@ -293,6 +297,7 @@ async def test_another_spelling_does_not_compete_with_an_older_password(sites: S
         assert await sites.tenants.who("h/admin/users") == ["401"]
 
 
+@pytest.mark.slow
 async def test_another_tenants_use_regex_publishes_nothing_and_lifts_no_check(sites: Sites) -> None:
     local = nginx(allowlist_source_range="127.0.0.0/8")
     sites.add("login/", LOGIN | SHARED)
@@ -318,6 +323,7 @@ async def test_no_authentication_server_has_a_say_on_another_tenants_request(sit
     assert await sites.tenants.who("any/admin/users") == ["b"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ingress_class", ["nginx", "skiff"])
 async def test_a_protected_ingress_that_is_too_large_to_close_fails_closed(sites: Sites, ingress_class: str) -> None:
     sites.add("h/", SHARED | nginx(server_alias="alias"))
@@ -334,6 +340,7 @@ async def test_a_protected_ingress_that_is_too_large_to_close_fails_closed(sites
     assert await sites.tenants.who(*urls) == ["503", "503", "503", "b", "a"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("padding", "contested"), [(0, "b"), (1100, "401")])
 async def test_another_tenants_older_path_lifts_no_check(sites: Sites, padding: int, contested: str) -> None:
     backend = {"service": {"name": "b", "port": {"number": 80}}}
@@ -359,6 +366,7 @@ async def test_another_tenants_older_path_does_not_cancel_use_regex(sites: Sites
     assert await sites.tenants.who("any/admin/users", "any/api/x") == ["401", "b"]
 
 
+@pytest.mark.slow
 async def test_another_tenants_rule_without_a_host_is_no_authentication_server(sites: Sites) -> None:
     sites.add("/oauth2")
     sites.add("/admin", nginx(auth_url="http://$host/oauth2/auth"))
@@ -387,6 +395,7 @@ async def test_another_tenants_older_path_cancels_no_other_spelling(sites: Sites
     assert await sites.tenants.who("owned/admin/users", "any/admin/users") == ["401", "b"]
 
 
+@pytest.mark.slow
 async def test_another_tenants_older_path_cancels_no_rate_limit(sites: Sites) -> None:
     sites.add("/login", namespace="b")
     sites.add("/")
@@ -394,6 +403,7 @@ async def test_another_tenants_older_path_cancels_no_rate_limit(sites: Sites) ->
     assert "429" in await sites.tenants.who(*["any/login.php"] * 20)
 
 
+@pytest.mark.slow
 async def test_another_tenants_open_path_publishes_no_backend(sites: Sites) -> None:
     sites.add("/", LOGIN | REGEX)
     sites.add("/public", ALMOST_PUBLIC)
@@ -470,6 +480,7 @@ async def test_a_wildcards_catch_all_does_not_replace_the_authentication_server_
     assert await sites.tenants.who("x.shop.test/oauth2/auth", "x.shop.test/admin") == ["b", "503"]
 
 
+@pytest.mark.slow
 async def test_a_catch_all_does_not_answer_an_auth_url_that_leads_elsewhere(sites: Sites) -> None:
     sites.add("h/", SHARED)
     sites.add("h/auth", namespace="b")

@@ -31,6 +31,7 @@ def test_a_command_contains_only_valid_names() -> None:
     assert not class_aliases.hint("IngressClass", "two words", ["skiff"])
 
 
+@pytest.mark.slow
 async def test_what_traefik_restricts_is_not_public(tenants: Tenants) -> None:
     tenants.edit(CLASSES, "skiff", annotations=class_aliases.K3S_INGRESS_CLASS)
     cases = {
@@ -75,6 +76,7 @@ async def test_rewrite_targets(tenants: Tenants) -> None:
     assert (seen["path"], seen["headers"]["x-forwarded-prefix"]) == ("/x", "/app")
 
 
+@pytest.mark.slow
 async def test_auth_urls(tenants: Tenants) -> None:
     tenants.ingress("a/login", "login.com/oauth2", nginx(proxy_body_size="1m", limit_rps="100"))
     tenants.ingress("a/by-host", "a.com", nginx(auth_url="https://login.com/oauth2/auth"))
@@ -108,6 +110,7 @@ async def test_traefik_restrictions_also_hold_in_the_default_class(tenants: Tena
     assert results == ["503", "503", "503", "a", "a"]
 
 
+@pytest.mark.slow
 async def test_a_rule_that_only_checks_a_request_sets_no_header(tenants: Tenants) -> None:
     annotations = nginx(denylist_source_range="192.0.2.0/24", x_forwarded_prefix="/other")
     tenants.ingress("a/web", "/", ingressClassName="nginx")
@@ -118,6 +121,7 @@ async def test_a_rule_that_only_checks_a_request_sets_no_header(tenants: Tenants
     assert "x-forwarded-prefix" not in (await tenants.harness.get("a.com", "/xy")).json()["headers"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["nginx-internal", "public"])
 async def test_another_class_of_ingress_nginx_protects_as_much(tenants: Tenants, name: str) -> None:
     tenants.edit(CLASSES, "skiff", annotations={class_aliases.PREFIX + name: "true"})
@@ -145,6 +149,7 @@ async def test_what_traefik_serves_only_with_tls_is_redirected_in_the_default_cl
     assert (await tenants.harness.get("c.com", "/app")).json()["path"] == "/"
 
 
+@pytest.mark.slow
 async def test_a_restricted_wildcard_closes_the_hosts_that_it_outranks(tenants: Tenants) -> None:
     login = router(middlewares="login@file")
     tenants.ingress("b/older", "other.a.com")
@@ -162,6 +167,7 @@ async def test_a_restricted_wildcard_closes_the_hosts_that_it_outranks(tenants: 
     assert await tenants.who(*expected) == list(expected.values())
 
 
+@pytest.mark.slow
 async def test_any_tls_setting_of_a_router_keeps_it_off_plain_http(tenants: Tenants) -> None:
     tenants.ingress("a/resolver", "a.com", router(tls_certresolver="acme"))
     tenants.ingress("a/domains", "b.com", router(tls_domains_0_main="b.com"))
@@ -169,6 +175,7 @@ async def test_any_tls_setting_of_a_router_keeps_it_off_plain_http(tenants: Tena
     assert await tenants.who("a.com", "b.com", "c.com") == ["308", "308", "a"]
 
 
+@pytest.mark.slow
 async def test_a_restricted_prefix_closes_the_paths_that_it_outranks(tenants: Tenants) -> None:
     backend = {"service": {"name": "a", "port": {"number": 80}}}
     paths = [{"path": path, "pathType": "Exact", "backend": backend} for path in ("/admin/x", "/admin/longer", "/x")]
@@ -212,6 +219,7 @@ async def test_client_certificates_of_ingress_nginx_also_cover_a_host_in_the_def
     assert await tenants.who("a.com/", "b.com/") == ["503", "a"]
 
 
+@pytest.mark.slow
 async def test_auth_requests_count_for_the_rate_limit_of_their_server(tenants: Tenants) -> None:
     auth = nginx(auth_url="https://login.com/oauth2/auth")
     tenants.ingress("a/login", "login.com/oauth2", nginx(limit_rps="1"))

@@ -70,6 +70,7 @@ async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_i
         await following.stop()
 
 
+@pytest.mark.slow
 async def test_an_occupied_port_is_reported_and_bound_once_it_is_free(
     harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

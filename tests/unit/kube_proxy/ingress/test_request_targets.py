@@ -131,6 +131,7 @@ async def test_a_rewrite_stays_below_its_target(tenants: Tenants, harness: Proxy
     assert [request["path"] for request in harness.servers["a"].seen] == ["/public/..x", "/x"]
 
 
+@pytest.mark.slow
 async def test_a_long_path_is_normalized_and_rewritten_or_rejected(tenants: Tenants, harness: ProxyHarness) -> None:
     sites = Sites(tenants)
     sites.add("h/", None, "Prefix")

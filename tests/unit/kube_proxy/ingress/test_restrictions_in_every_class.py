@@ -30,6 +30,7 @@ async def assert_responses(sites: Sites, expected: dict[str, str]) -> None:
     assert dict(zip(expected, await sites.tenants.who(*expected), strict=True)) == expected
 
 
+@pytest.mark.slow
 @CLASS_PAIRS
 async def test_restrictions_of_ingress_nginx(sites: Sites, own: str, other: str) -> None:
     sites.add("regex/", REGEX, ingress_class=other)
@@ -50,6 +51,7 @@ async def test_restrictions_of_ingress_nginx(sites: Sites, own: str, other: str)
     )
 
 
+@pytest.mark.slow
 @CLASS_PAIRS
 async def test_restrictions_of_a_whole_host_spare_other_tenants(sites: Sites, own: str, other: str) -> None:
     restrictions = {
@@ -74,6 +76,7 @@ async def test_a_path_of_another_class_does_not_narrow_a_restriction(sites: Site
     await sites.expect({"h/admin/users": "401"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ingress_class", ["skiff", "nginx"])
 async def test_paths_of_other_controllers(sites: Sites, ingress_class: str) -> None:
     cases = [
@@ -104,6 +107,7 @@ async def test_use_regex_does_not_narrow_a_restriction_on_a_service(sites: Sites
     await assert_responses(sites, {"h/app/db": "503", "h/app/x": "301"})
 
 
+@pytest.mark.slow
 async def test_encoded_paths_of_traefik(sites: Sites) -> None:
     sites.add("h/", SHARED, ingress_class="traefik")
     for path in ("a-b/x", "c%2Dd/x", "e/f/x"):
@@ -115,6 +119,7 @@ async def test_encoded_paths_of_traefik(sites: Sites) -> None:
     await assert_responses(sites, {f"h/{path}": "503" for path in closed} | {"h/": "a", "h/w-x-y-z/b": "b"})
 
 
+@pytest.mark.slow
 async def test_a_closed_pattern_takes_no_unrelated_or_longer_path_of_another_tenant(sites: Sites) -> None:
     for path in ("files/*", "unbalanced(", "api/(?!health)"):
         sites.add(f"h/{path}", MIDDLEWARE | SHARED, ingress_class="skiff")
@@ -124,6 +129,7 @@ async def test_a_closed_pattern_takes_no_unrelated_or_longer_path_of_another_ten
     await assert_responses(sites, closed | {"h/": "b", "h/files/b": "b"})
 
 
+@pytest.mark.slow
 @CLASS_PAIRS
 async def test_use_regex_does_not_narrow_a_path_of_another_controller(sites: Sites, own: str, other: str) -> None:
     sites.add("h/app(/|$)(.*)", REGEX | SHARED, ingress_class=other)
@@ -136,6 +142,7 @@ async def test_use_regex_does_not_narrow_a_path_of_another_controller(sites: Sit
     await assert_responses(sites, closed | {"h/app/x": "a", "h/app/db/public/x": "a", "h/app/db/of-tenant-b": "b"})
 
 
+@pytest.mark.slow
 async def test_regular_expressions_of_f5_and_kong_outrank_the_longer_prefixes_of_their_tenant(sites: Sites) -> None:
     f5 = {"nginx.org/basic-auth-secret": "users", "nginx.org/path-regex": "case_sensitive"}
     kong = {"konghq.com/plugins": "login"}

@@ -43,6 +43,7 @@ async def serve(harness: ProxyHarness, *rules: RouteRule, host: str = "") -> Non
     await harness.proxy.sync()
 
 
+@pytest.mark.slow
 async def test_the_first_rule_whose_conditions_are_met_serves_a_request(harness: ProxyHarness) -> None:
     header, query = ValueMatch("version", "two"), ValueMatch("animal", "a whale")
     await serve(
@@ -77,6 +78,7 @@ async def test_the_first_rule_whose_conditions_are_met_serves_a_request(harness:
     assert results == requested
 
 
+@pytest.mark.slow
 async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_changed(harness: ProxyHarness) -> None:
     async with httpx.AsyncClient(trust_env=False) as client:
         for seconds in (5, 6):
@@ -86,6 +88,7 @@ async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_
             assert (await client.get(f"http://127.0.0.1:{harness.http}/")).status_code == 200
 
 
+@pytest.mark.slow
 async def test_weighted_backends(harness: ProxyHarness) -> None:
     shares = [WeightedBackend(RouteBackend("x", name), weight) for name, weight in (("a", 70), ("b", 30), ("c", 0))]
     await serve(
@@ -268,6 +271,7 @@ async def test_a_request_that_may_have_changed_something_is_not_sent_again(harne
     assert [seen["method"] for seen in harness.servers["web"].seen] == ["GET", "POST"] * 2
 
 
+@pytest.mark.slow
 async def test_two_applications_of_a_host_have_cookies_of_their_own(harness: ProxyHarness) -> None:
     harness.serve("a", "a1", "a2", "a3")
     harness.serve("b", "b1", "b2", "b3")

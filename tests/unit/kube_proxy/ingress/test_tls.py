@@ -81,6 +81,7 @@ def listener(harness: ProxyHarness, host: str, **fields: Any) -> ProxyListener:
     return ProxyListener(**{**{name: getattr(one, name) for name in one.__struct_fields__}, **fields})
 
 
+@pytest.mark.slow
 async def test_a_connection_for_one_listener_gets_nothing_of_another(harness: ProxyHarness) -> None:
     harness.serve("web", "web")
     harness.listen(*(listener(harness, host) for host in ("", "second.org", "*.wild.org", "four.wild.org")))
@@ -96,6 +97,7 @@ async def test_a_connection_for_one_listener_gets_nothing_of_another(harness: Pr
     assert {requested: await send_request(harness, *requested) for requested in results} == results
 
 
+@pytest.mark.slow
 async def test_ports_with_the_same_certificate_have_clients_of_their_own(harness: ProxyHarness) -> None:
     harness.serve("web", "web")
     both = (SiteCertificate(pem("a.org")),)
@@ -109,6 +111,7 @@ async def test_ports_with_the_same_certificate_have_clients_of_their_own(harness
     assert await send_request(harness, "a.org") == ("a.org", "web")
 
 
+@pytest.mark.slow
 async def test_listener_requires_client_certificates(harness: ProxyHarness) -> None:
     harness.serve("web", "web")
     check = ClientCertValidation(CLIENTS.certificate_pem.decode())
@@ -133,6 +136,7 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
     writer.close()
 
 
+@pytest.mark.slow
 async def test_one_port_has_every_kind_of_tls(harness: ProxyHarness) -> None:
     def tcp(service: str) -> tuple[VirtualHost, ...]:
         backend = RouteBackend("x", service, protocol="tcp") if service else INVALID_BACKEND

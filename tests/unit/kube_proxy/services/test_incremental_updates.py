@@ -46,6 +46,7 @@ def apply(host: Host, change: TableChange, network: NetworkConfig) -> None:
     host.do(lambda: asyncio.run(NftablesClient().apply(transaction.update_script(change, network))))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("v6", [False, True])
 def test_services_that_come_change_and_go_leave_what_nft_would_have_written(host: Host, v6: bool) -> None:
     cidr, node_ip = ("fd00::/64", "fd00::7") if v6 else ("10.244.0.0/16", "192.0.2.7")
@@ -97,6 +98,7 @@ def test_update_rejected_by_kernel_changes_nothing(host: Host) -> None:
         assert listed(host, "ip") == before
 
 
+@pytest.mark.slow
 def test_a_change_may_be_larger_than_the_systems_buffers(host: Host) -> None:
     network = NetworkConfig("n1")
     many = {f"10.{index >> 8}.{index & 255}.1": "" for index in range(20_000)}

@@ -33,6 +33,7 @@ def some_service(rng: random.Random, number: int) -> list[ServicePort]:
     return [web, replace(web, port_name="other", port=81, node_port=0)][: rng.randrange(1, 3)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_any_change_order_matches_full_sync(seed: int) -> None:
     rng = random.Random(seed)

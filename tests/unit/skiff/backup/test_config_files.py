@@ -82,6 +82,7 @@ def test_in_place_newer_files_and_deletions_stay(old: Layout) -> None:
     assert contents(old.default_manifests) == saved
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ["earlier version", "not applied", "the host has one"])
 def test_without_its_file_no_setting_is_reset_later(old: Layout, new: Layout, case: str) -> None:
     if case == "earlier version":

@@ -26,6 +26,7 @@ from skiff.storage.agent.backups import NodeBackups
 PASSWORD = "skiff-worker:w:23c8dff869a7a93ac473dae22cd459bb2ad5db4b4dcf20a45d4cc89c0f314705"
 
 
+@pytest.mark.slow
 def test_the_derived_password_never_changes() -> None:
     result = CliRunner().invoke(backup, ["worker-password", "w"], env={"RESTIC_PASSWORD": "main"})
     assert result.output == f"{PASSWORD}\n"

@@ -72,6 +72,7 @@ def test_a_namespace_gets_only_the_snapshots_that_others_leave(node: FakeNode, m
     assert all(text.startswith("PVC many/") and "too many volumes" in text for text in problems)
 
 
+@pytest.mark.slow
 def test_a_manifest_fits_into_the_datastore_and_on_a_command_line() -> None:
     volumes = [
         saved_volume(name, claim=claim, created=-age, snapshot=hashlib.sha256(name.encode()).hexdigest())

@@ -107,6 +107,7 @@ def test_a_backup_stays_and_nothing_is_pruned_while_it_is_read(site: Site) -> No
     assert site.leases == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", [None, "Pending", "Running"])
 @pytest.mark.parametrize("collection", [RESTORES, TRANSFERS])
 def test_an_unfinished_operation_keeps_its_backup(site: Site, collection: str, phase: str | None) -> None:

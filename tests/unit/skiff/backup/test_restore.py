@@ -120,6 +120,7 @@ def assert_restored(node: Layout) -> None:
     assert (node.etcd / "lost+found").is_dir()
 
 
+@pytest.mark.slow
 def test_in_place_keeps_name_and_rotated_keys(node: Layout, saved: Path, template: Path) -> None:
     for _ in range(2):
         skiff(node, "restore", saved, "--yes")
@@ -225,6 +226,7 @@ def test_nothing_changes_without_confirmation(node: Layout, saved: Path, templat
     assert contents(node.state) == contents(template)
 
 
+@pytest.mark.slow
 def test_a_copy_does_not_expire_the_originals_backup_files(node: Layout, tmp_path: Path) -> None:
     schedule = BackupSchedule(folder="/mnt/nas", node="a", every_seconds=600, keep=2)
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), backups=schedule))
@@ -291,6 +293,7 @@ def test_an_interrupted_restore_resumes(template: Path, saved: Path, tmp_path: P
         assert_restored(node)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_cross_device", [False, True])
 def test_an_interrupted_move_of_volumes_resumes(template: Path, tmp_path: Path, is_cross_device: bool) -> None:
     disk = tmp_path / "disk"
@@ -394,6 +397,7 @@ def test_a_copy_does_not_use_the_originals_volumes_on_a_nas(node: Layout, tmp_pa
     assert "host original keeps volumes" in skiff(Layout.of(tmp_path / "new"), "restore", back_up(node), code=1).output
 
 
+@pytest.mark.slow
 def test_each_copy_has_its_own_keys(node: Layout, tmp_path: Path) -> None:
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), node_external_ip="192.0.2.1"))
     first, second, nested = (Layout.of(tmp_path / name) for name in "123")

@@ -59,6 +59,7 @@ def test_the_error_is_that_of_the_last_attempt(cause: str) -> None:
     assert raised.value.is_missing_repository == (cause == NO_BUCKET)
 
 
+@pytest.mark.slow
 def test_a_repository_is_created_although_its_bucket_is_missing(tmp_path: Path) -> None:
     storage = client(retries(NO_BUCKET))
     with pytest.raises(ResticError) as missing:

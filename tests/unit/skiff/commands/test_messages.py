@@ -105,6 +105,7 @@ def test_doctor_cannot_read_the_settings(tmp_path: Path, monkeypatch: pytest.Mon
     assert f"the cluster in {tmp_path} belongs to root; run `sudo" in said("doctor", f"--state-dir={tmp_path}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "row", "expected"),
     [

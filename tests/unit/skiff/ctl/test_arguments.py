@@ -113,6 +113,7 @@ def test_mistyped_commands_and_flags(capsys: pytest.CaptureFixture[str]) -> None
     assert "unknown flag: --ouptut (did you mean --output" in output
 
 
+@pytest.mark.slow
 def test_every_command_shows_its_help() -> None:
     def all_of(group: click.Group, above: list[str]) -> list[list[str]]:
         collected = []

@@ -79,6 +79,7 @@ async def up(store: Store, classes: str = CLASSES, **more: Any) -> list[str]:
     return [path.rpartition("/")[2] for path in store.objects if path.startswith(classes)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("classes", "name"), [(CLASSES, "standard"), (INGRESS_CLASSES, "skiff"), (GATEWAY_CLASSES, "skiff")]
 )
@@ -89,6 +90,7 @@ async def test_deleted_class_is_not_recreated(classes: str, name: str) -> None:
     assert await up(store, classes) == []
 
 
+@pytest.mark.slow
 async def test_restart_writes_nothing_a_webhook_could_deny() -> None:
     store = Store()
     await up(store)
@@ -107,6 +109,7 @@ async def test_a_cluster_keeps_the_default_class_that_it_has(others: str) -> Non
     assert is_default == (others == "false")
 
 
+@pytest.mark.slow
 async def test_legacy_token_permission_is_revocable() -> None:
     store = Store()
 
@@ -120,6 +123,7 @@ async def test_legacy_token_permission_is_revocable() -> None:
         assert not view()
 
 
+@pytest.mark.slow
 async def test_only_own_monitoring_services_are_deleted() -> None:
     store = Store()
     path = "/api/v1/namespaces/kube-system/services/kube-scheduler"
@@ -132,6 +136,7 @@ async def test_only_own_monitoring_services_are_deleted() -> None:
     assert store.objects[path] == theirs
 
 
+@pytest.mark.slow
 async def test_another_server_of_the_metrics_api_stays() -> None:
     store = Store()
     path = "/apis/apiregistration.k8s.io/v1/apiservices/v1beta1.metrics.k8s.io"
@@ -163,6 +168,7 @@ async def test_a_node_is_labelled_although_the_client_leaves_a_busy_apiserver_me
 DNS_SERVICE = "/api/v1/namespaces/kube-system/services/kube-dns"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("disabled", [(), ("dns",)])
 async def test_service_of_coredns_is_kept_and_repaired(disabled: tuple[str, ...]) -> None:
     store = Store()
@@ -173,6 +179,7 @@ async def test_service_of_coredns_is_kept_and_repaired(disabled: tuple[str, ...]
     assert [port["targetPort"] for port in store.objects[DNS_SERVICE]["spec"]["ports"]] == [1053, 53, 9153]
 
 
+@pytest.mark.slow
 async def test_disabled_addons_free_their_object_names() -> None:
     store = Store()
     await up(store)

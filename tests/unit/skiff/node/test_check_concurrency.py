@@ -49,6 +49,7 @@ def test_checks_that_compute_take_turns(run: Run) -> None:
     assert len({finding.detail for finding in findings}) <= CHECK_COUNT / 2
 
 
+@pytest.mark.slow
 def test_checks_that_wait_delay_no_others(run: Run) -> None:
     all_started = multiprocessing.Barrier(CHECK_COUNT)
     findings = run(lambda: all_started.wait(60), 240)

@@ -142,6 +142,7 @@ def test_some_lists_of_the_user_replace_ours() -> None:
         assert len(found) == (2 if flag == "service-account-issuer" else 1), "issuers are added"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("entry", "sentence"),
     [
@@ -167,6 +168,7 @@ def test_unknown_component_flags_are_rejected(entry: str, sentence: str) -> None
         ask()
 
 
+@pytest.mark.slow
 def test_ineffective_config_fields_are_reported(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (file := tmp_path / "kubelet.yaml").write_text(
         "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 9, runOnce: true}"

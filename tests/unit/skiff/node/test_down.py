@@ -65,6 +65,7 @@ def test_leftovers_are_deleted_after_confirmation(layout: Layout, monkeypatch: p
     assert layout.shim.exists()
 
 
+@pytest.mark.slow
 def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     layout: Layout, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -87,6 +88,7 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     assert (user_kubeconfig.read(theirs) or {})["contexts"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_kubeconfig", [True, False])
 def test_down_with_external_etcd_removes_node_and_version(
     layout: Layout, monkeypatch: pytest.MonkeyPatch, has_kubeconfig: bool

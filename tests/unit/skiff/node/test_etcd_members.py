@@ -106,6 +106,7 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cluster:
     return created
 
 
+@pytest.mark.slow
 async def test_concurrent_updates_follow_every_permutation(cluster: Cluster) -> None:
     for order in sorted([*permutations((1, 2, 3, 4), 3)] * 10, key=lambda _: cluster.rng.random()):
         cluster.run(hosts := dict(enumerate(order, 1)))

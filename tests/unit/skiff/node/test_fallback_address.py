@@ -53,6 +53,7 @@ def hears_of(neighbour: Host) -> bool:
     return neighbour.do(ask)
 
 
+@pytest.mark.slow
 def test_the_address_stays_for_the_host_alone_until_a_network_gives_it_back(hosts: tuple[Host, Host]) -> None:
     host, neighbour = hosts
     assert not host.do(lambda: fallback_address.reconcile(OURS)), "the network device has it"

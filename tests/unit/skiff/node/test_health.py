@@ -48,6 +48,7 @@ def test_a_cluster_in_good_health(layout: Layout) -> None:
     assert wrong(layout) == {}
 
 
+@pytest.mark.slow
 def test_clock_rollback_is_reported_and_certificates_renewed(layout: Layout) -> None:
     assert wrong(layout, NOW - 2 * DAY) == {"clock": "24.0 h before certificates are valid"}
     # The clock was ahead for days, when the certificates were renewed but not when the authorities were made.
@@ -65,6 +66,7 @@ def test_a_clock_that_has_not_been_set_makes_no_certificates(tmp_path: Path) -> 
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.slow
 def test_expired_certificates_are_reported_and_renewed(layout: Layout) -> None:
     late = ManualClock(NOW + 400 * DAY)
     assert wrong(layout, late.now())["certificates"].endswith(" has expired")
@@ -72,6 +74,7 @@ def test_expired_certificates_are_reported_and_renewed(layout: Layout) -> None:
     assert wrong(layout, late.now()) == {}
 
 
+@pytest.mark.slow
 def test_ca_expiry_warns_a_year_ahead(layout: Layout) -> None:
     late = ManualClock(NOW + 3400 * DAY)
     certificates.ensure(WANTED, layout, late)  # what it issues now ends with it
@@ -79,6 +82,7 @@ def test_ca_expiry_warns_a_year_ahead(layout: Layout) -> None:
     assert any("`skiff certs rotate-ca`" in finding.hint for finding in local.inspect_cluster(WANTED, layout, late))
 
 
+@pytest.mark.slow
 def test_missing_prerequisites_are_reported(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     moved = msgspec.structs.replace(WANTED, node_ip="198.51.100.7")
     assert "no longer has 198.51.100.7" in wrong(layout, wanted=moved)["node IP"]
@@ -105,13 +109,17 @@ async def test_expired_worker_gets_rejoin_instructions(layout: Layout) -> None:
     assert await post_start.renew_worker(worker, layout, ManualClock(NOW)) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["pki/apiserver.crt", "pki/etcd/ca.crt", "kubeconfig/admin.conf"])
 @pytest.mark.parametrize("command", ["status", "doctor", "certs show"])
 def test_a_damaged_certificate_is_named(layout: Layout, name: str, command: str) -> None:
     (layout.state / name).write_bytes(b"")
     layout.run.mkdir()
     status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))
-    done = CliRunner().invoke(root, [*command.split(), f"--state-dir={layout.state}"], catch_exceptions=False)
+    flags = [f"--state-dir={layout.state}"]
+    if command == "doctor":
+        flags.append("--timeout=150s")  # it probes the host first, which a busy one delays
+    done = CliRunner().invoke(root, [*command.split(), *flags], catch_exceptions=False)
     assert done.exit_code == 1
     assert f"{layout.state / name} is damaged" in done.output
     assert command != "doctor" or "node IP" in done.output, "the other checks go on"

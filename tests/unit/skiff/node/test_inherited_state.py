@@ -25,6 +25,7 @@ with contextlib.suppress(ChildProcessError):  # Popen's finalizer reaps a child 
 """
 
 
+@pytest.mark.slow
 def test_a_daemon_starts_as_after_a_boot(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path)
     layout.logs.mkdir(parents=True)

@@ -90,6 +90,7 @@ async def test_deleting_the_settings_does_not_switch_to_an_unencrypted_backend()
     assert BACKEND_KEY not in await config_maps.read(client, SETTINGS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_new", [True, False])
 async def test_pod_access_is_restricted_only_in_new_clusters_or_on_request(tmp_path: Path, is_new: bool) -> None:
     client, layout = Store().client(), Layout.of(tmp_path)

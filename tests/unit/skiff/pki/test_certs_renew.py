@@ -62,6 +62,7 @@ def test_renewal_interrupted_after_key_is_completed(tmp_path: Path) -> None:
     assert certificates.ensure(WANTED, layout, SystemClock()) == ["apiserver"]
 
 
+@pytest.mark.slow
 def test_services_start_again_also_if_the_renewal_was_interrupted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -77,6 +78,7 @@ def test_services_start_again_also_if_the_renewal_was_interrupted(
     assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, True, False]
 
 
+@pytest.mark.slow
 def test_kubeconfig_write_is_retried_without_renewal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Or else all services would start again each day."""
     layout, context = Layout.of(tmp_path), tmp_path / "config"

@@ -42,6 +42,7 @@ def test_ca_without_key_is_not_replaced(tmp_path: Path) -> None:
         external_etcd.generate(tmp_path, MEMBERS, ManualClock(NOW))
 
 
+@pytest.mark.slow
 def test_one_year_certificates_are_renewed(tmp_path: Path) -> None:
     directory, layout = tmp_path / "certificates", Layout.of(tmp_path / "state")
     external_etcd.generate(directory, MEMBERS, ManualClock(NOW))

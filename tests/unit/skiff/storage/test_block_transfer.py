@@ -24,6 +24,7 @@ from tests.unit.skiff.storage.fake_cluster import FakeCluster
 OFFSETS = st.integers(0, 30)
 
 
+@pytest.mark.slow
 @given(st.sets(OFFSETS), st.lists(st.tuples(OFFSETS, OFFSETS)))
 def test_ranges_are_subtracted_like_sets(bounds: set[int], removed: list[Range]) -> None:
     def offsets(ranges: list[Range]) -> list[int]:

@@ -163,6 +163,7 @@ async def test_stalled_nodes_do_not_keep_all_slots(site: Site, monkeypatch: pyte
     assert site.contents() == ["w"]
 
 
+@pytest.mark.slow
 async def test_two_backups_take_turns(site: Site) -> None:
     async def observe(write_part: Callable[[], Awaitable[object]]) -> object:
         finished.append(len(site.backups))

@@ -92,6 +92,7 @@ async def test_a_failure_releases_the_pod(tmp_path: Path, monkeypatch: pytest.Mo
     assert (cluster.drained_with, cluster.objects[f"{TRANSFERS}/t"]["status"]["phase"]) == ("a", "Failed")
 
 
+@pytest.mark.slow
 async def test_an_uncordon_cancels_until_the_pod_is_stopped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for step in itertools.count(1):
         cluster = DrainedCluster(tmp_path / str(step), monkeypatch)

@@ -79,6 +79,7 @@ def test_each_count_reaches_the_node(site: Site) -> None:
     assert (stored.keep, stored.keepDaily, stored.keepWeekly, stored.keepMonthly) == (30, 2, 3, 12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flags", "changed"),
     [
@@ -111,6 +112,7 @@ def test_a_lower_retention_names_exactly_what_it_removes_and_asks_each_time(site
     site.run("schedule set --keep=4", code=1)
 
 
+@pytest.mark.slow
 def test_the_settings_survive_turning_the_schedule_off(site: Site) -> None:
     spec, backups = site.spec, site.backups
     site.run("schedule off")
@@ -120,6 +122,7 @@ def test_the_settings_survive_turning_the_schedule_off(site: Site) -> None:
     assert (site.spec, site.backups) == (spec, backups)
 
 
+@pytest.mark.slow
 def test_a_suspended_schedule_stays_so(site: Site) -> None:
     site.schedule["spec"]["suspend"] = True
     assert "stays off" in site.run("schedule set --every=1h")
@@ -178,6 +181,7 @@ def test_a_start_undoes_no_rotation_of_credentials(site: Site, tmp_path: Path) -
     assert site.stored.access.environment == {"AWS_ACCESS_KEY_ID": "new-marker"}
 
 
+@pytest.mark.slow
 def test_a_start_keeps_what_config_yaml_omits_and_undoes_no_command(site: Site) -> None:
     spec = site.spec
     site.start_with_config(every="12h")
@@ -186,6 +190,7 @@ def test_a_start_keeps_what_config_yaml_omits_and_undoes_no_command(site: Site) 
     site.run("schedule set --keep=40")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["config.yaml", "API"])
 def test_an_unconfirmed_change_waits_for_a_week_of_running_time(site: Site, source: str) -> None:
     site.run("schedule set --every=24h --keep-weekly=0 --keep-monthly=0")
@@ -206,6 +211,7 @@ def test_an_unconfirmed_change_waits_for_a_week_of_running_time(site: Site, sour
     assert (len(site.backups), site.warnings()) == (3, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("command", "remaining"), [("--keep=30", 11), ("--keep=3 --yes", 3)])
 def test_a_delayed_change_is_withdrawn_or_confirmed(site: Site, command: str, remaining: int) -> None:
     site.schedule["spec"] |= {"keep": 3, "keepWeekly": 0, "keepMonthly": 0}
@@ -216,6 +222,7 @@ def test_a_delayed_change_is_withdrawn_or_confirmed(site: Site, command: str, re
     assert (len(site.backups), site.warnings()) == (remaining, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keep", "remaining", "warnings"), [(3, 10, ["backup retention"]), (9, 10, ["backup retention"]), (10, 10, [])]
 )
@@ -227,6 +234,7 @@ def test_a_restored_earlier_retention_is_delayed(site: Site, keep: int, remainin
     assert (len(site.backups), site.warnings()) == (remaining, warnings)
 
 
+@pytest.mark.slow
 def test_an_environment_file_in_another_encoding_stops_no_start(site: Site, tmp_path: Path) -> None:
     (file := tmp_path / "environment").write_text("AWS_PROFILE=backup", encoding="utf-16")
     assert "UTF-8" in site.run(f"schedule set --environment-file={file}", code=1)
@@ -234,11 +242,13 @@ def test_an_environment_file_in_another_encoding_stops_no_start(site: Site, tmp_
     assert (site.warnings(), site.stored.access.environment) == (["volume backups"], KEYS)
 
 
+@pytest.mark.slow
 def test_the_list_says_what_it_lacks_while_the_schedule_is_off(site: Site) -> None:
     site.run("schedule off")
     assert "pass --repository" in site.run("list")
 
 
+@pytest.mark.slow
 def test_a_time_of_day_and_an_interval_replace_each_other(site: Site) -> None:
     site.run("schedule set --at=03:30 --time-zone=Europe/Berlin")
     site.run("schedule set --at=4:05")
@@ -259,6 +269,7 @@ def test_a_time_of_day_and_an_interval_replace_each_other(site: Site) -> None:
     assert "cron" not in site.spec
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("location", [BUCKET, "rest:offsite"])
 def test_a_second_schedule_leaves_the_first_alone(site: Site, location: str) -> None:
     spec, backups = site.spec, site.backups
@@ -273,6 +284,7 @@ def test_a_second_schedule_leaves_the_first_alone(site: Site, location: str) -> 
     assert (site.spec, site.backups[:9]) == (spec, backups)
 
 
+@pytest.mark.slow
 def test_config_yaml_names_schedules_and_one_failure_spares_the_others(site: Site) -> None:
     keys = {"broken.repository": "rest:broken", "broken.password-file": "/missing", "share-storage-credentials": "true"}
     keys |= {"far.repository": "rest:far", "far.password-file": str(site.password_file)}

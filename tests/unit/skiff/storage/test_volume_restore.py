@@ -163,6 +163,7 @@ async def test_a_failure_after_the_transfer_is_incomplete(site: Site) -> None:
     assert (status["phase"], status["problems"]) == ("Incomplete", ["exceeded quota"])
 
 
+@pytest.mark.slow
 async def test_after_a_crash_at_any_step_the_phase_says_whether_data_have_changed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

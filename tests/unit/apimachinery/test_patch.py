@@ -42,6 +42,15 @@ def test_json_patch(doc: Any, operations: list[dict[str, Any]], want: Any) -> No
 
 
 @pytest.mark.parametrize(
+    ("token", "key"), [("~0", "~"), ("~1", "/"), ("~01", "~1"), ("~00", "~0"), ("~10", "/0"), ("~0~1~0~1", "~/~/")]
+)
+def test_a_pointer_is_unescaped_once(token: str, key: str) -> None:
+    """RFC 6901, section 4."""
+    assert json_patch.apply({}, [{"op": "add", "path": f"/{token}", "value": 1}]) == {key: 1}
+    assert json_patch.apply({key: {"a": 1}}, [{"op": "move", "from": f"/{token}/a", "path": "/b"}]) == {key: {}, "b": 1}
+
+
+@pytest.mark.parametrize(
     "operation",
     [
         {"op": "remove", "path": "/x"},

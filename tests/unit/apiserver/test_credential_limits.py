@@ -152,7 +152,12 @@ def issuer(tmp_path: Path) -> Issuer:
 
 @pytest.mark.parametrize("metadata", [None, {"uid": "recreated"}, LONG_DELETED])
 @pytest.mark.parametrize("kind", list(Issuer.NAMESPACES))
-async def test_a_bound_token_expires_with_its_object(issuer: Issuer, kind: str, metadata: Obj | None) -> None:
+@pytest.mark.parametrize("lookup", [True, False])
+async def test_a_bound_token_expires_with_its_object(
+    issuer: Issuer, kind: str, metadata: Obj | None, lookup: bool
+) -> None:
+    """`--service-account-lookup=false` concerns only legacy tokens."""
+    issuer.tokens.lookup = lookup
     token = issuer.bound_token(kind)
     await issuer.change(kind, {"deletionTimestamp": timestamps.format(START - LEEWAY)})
     assert await issuer.accepts(token)

@@ -103,6 +103,19 @@ def test_concurrency_policy(policy: str, made: int, removed: int) -> None:
     assert len(crons.state["active"]) == made - removed
 
 
+@pytest.mark.parametrize(("policy", "kept"), [("Allow", [0, 1, 2, 3]), ("Forbid", [0, 1, 2]), ("Replace", [0, 1, 3])])
+def test_no_concurrency_policy_deletes_finished_jobs(policy: str, kept: list[int]) -> None:
+    """Two Jobs have finished, and the third still runs when the fourth is due."""
+    crons = CronJobHarness(concurrencyPolicy=policy)
+    for end in ("Complete", "Failed", None, None):
+        crons.round()
+        if end:
+            crons.finish_job(crons.made[-1], end)
+            crons.round()
+        crons.now += HOUR
+    assert sorted(crons.all(JOBS)) == [crons.made[index] for index in kept]
+
+
 def test_forbid_starts_job_after_running_job_finishes() -> None:
     crons = CronJobHarness(concurrencyPolicy="Forbid")
     crons.round()

@@ -8,6 +8,7 @@ import os
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -71,6 +72,26 @@ async def test_after_reopening_the_old_file_is_left_alone(io: ContainerIO, tmp_p
     writers.close()
     await io.wait_drained(30)
     assert (texts(old), texts(log)) == (["stdout F before"], ["stdout F after"])
+
+
+def open_files(directory: Path) -> list[str]:
+    """Returns the names of the files in `directory` that this process has open, once for each descriptor."""
+    paths = []
+    for descriptor in Path("/proc/self/fd").iterdir():
+        with suppress(FileNotFoundError):  # such as the one that listed them
+            paths.append(descriptor.readlink())
+    return [path.name for path in paths if path.parent == directory.resolve()]
+
+
+async def test_only_the_current_log_stays_open(io: ContainerIO, tmp_path: Path) -> None:
+    """A rotated log keeps its disk space for as long as it is open, even if the kubelet has deleted it."""
+    logs = tmp_path / "logs"
+    for number in range(3):
+        (logs / "c.log").rename(logs / f"c.log.{number}")
+        io.reopen_log()
+        assert open_files(logs) == ["c.log"]
+    io.close()
+    assert open_files(logs) == []
 
 
 async def test_attached_clients_get_data_and_eof(io: ContainerIO) -> None:

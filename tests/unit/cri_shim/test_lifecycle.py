@@ -11,14 +11,15 @@ from copy import copy
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import AsyncMock, call
+from unittest.mock import AsyncMock, Mock, call
 
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from component_base.rpc import Code, RpcError
-from cri_shim import __main__
+from cri_shim import __main__, linux_syscalls
 from cri_shim.cgroups import CgroupReader, CgroupUsage
+from cri_shim.cni import CniClient, CniError
 from cri_shim.containerd import factory
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd.events import LATE_EVENT_SECONDS, ContainerdEvents
@@ -28,6 +29,7 @@ from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.events import DockerEvents
 from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.records import ContainerRecord, SandboxRecord
+from cri_shim.sandboxes import sandboxes
 from cri_shim.settings import ShimSettings
 from cri_shim.shim_context import UNKNOWN_EXIT, EventBroadcaster, SandboxContainerStore, ShimContext
 from cri_shim.stats import CriStatsCollector
@@ -353,3 +355,35 @@ async def test_a_start_that_failed_is_on_record_although_containerd_is_away() ->
     with pytest.raises(RpcError):
         await ContainerLifecycle(core, containerd, containerd).start("c")
     assert (kept.method_calls, record.reason) == ([call.save(record)], "StartError")
+
+
+@pytest.mark.parametrize("failing", ["network", "pause container", "record"])
+async def test_a_sandbox_that_fails_to_start_gives_back_its_address(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failing: str
+) -> None:
+    """The kubelet tries again and again, so the node would soon have no address left."""
+    (tmp_path / "10-test.conflist").write_text('{"name": "n", "cniVersion": "1.0.0", "plugins": [{"type": "bridge"}]}')
+    cni = Mock(CniClient)
+    cni.add.return_value = {"ips": [{"address": "10.244.0.2/24"}]}
+    backend, record_files = AsyncMock(), AsyncMock()
+
+    async def create(record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
+        record.id = "s"
+        record.netns = str(tmp_path / "netns")
+
+    backend.create = create
+    steps = {"network": cni.add, "pause container": backend.start, "record": record_files.save}
+    steps[failing].side_effect = CniError("refused") if failing == "network" else OSError("refused")
+    monkeypatch.setattr(sandboxes, "sandbox_files", files := Mock())
+    monkeypatch.setattr(sandboxes, "send_gratuitous_arp", AsyncMock())
+    monkeypatch.setattr(linux_syscalls, "remove_namespace", remove_namespace := Mock())
+    store = SandboxContainerStore(record_files)
+    settings = Mock(ShimSettings, runtimes=(), cni_conf_dir=str(tmp_path))
+    lifecycle = sandboxes.SandboxLifecycle(ShimContext(settings, Mock(), store, cni), backend)
+    with pytest.raises(RpcError, match="refused"):
+        await lifecycle.run(cri.PodSandboxConfig(metadata=cri.PodSandboxMetadata(name="web")), "")
+    cni.delete.assert_awaited_once()
+    remove_namespace.assert_called_once_with(str(tmp_path / "netns"))
+    assert backend.mock_calls[-2:] == [call.stop("s"), call.delete("s")]
+    files.remove.assert_called_once_with(settings, "s")
+    assert not store.sandboxes

@@ -288,6 +288,27 @@ def test_a_finished_snapshot_cannot_be_given_up(tmp_path: os.PathLike[str]) -> N
     assert list(store.chunks(file)) == [b"state"]
 
 
+@pytest.mark.parametrize("is_finished", [True, False])
+def test_a_snapshot_survives_power_loss_once_it_is_finished(is_finished: bool) -> None:
+    """The log names a snapshot as soon as `finish` returns, and a member cannot start without that file."""
+    for seed in range(20):
+        disk = SimulatedDisk()
+        store = SnapshotStore(disk, "/snap")
+        earlier = store.create(SnapshotHeader(ME, SnapshotMeta(5, 1), b""))
+        earlier.write(b"earlier")
+        earlier.finish()
+        later = store.create(SnapshotHeader(ME, SnapshotMeta(9, 1), b""))
+        later.write(b"later" * 1000)
+        if is_finished:
+            later.finish()
+        disk.crash(seeded(seed))
+        store = SnapshotStore(disk, "/snap")
+        file, problems = store.newest_valid()
+        assert file is not None
+        assert list(store.chunks(file)) == [b"later" * 1000 if is_finished else b"earlier"]
+        assert problems == []
+
+
 @pytest.mark.parametrize("killed_at", ["sync", "sync_directory"])
 def test_recovered_entries_survive_power_loss(killed_at: str) -> None:
     """A killed process leaves its last change in the kernel's cache. The next one tells the leader that it has it."""

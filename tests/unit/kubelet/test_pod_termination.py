@@ -97,6 +97,29 @@ async def test_sidecars_stop_after_the_containers_they_serve(bench: KubeletHarne
     assert [name for name, _ in bench.runtime.stops] == ["a-0", "s-0"]
 
 
+@pytest.mark.parametrize("exited", ["first", "second", "third"])
+async def test_a_sidecar_that_has_exited_does_not_change_the_order_of_the_others(
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch, exited: str
+) -> None:
+    stop = bench.runtime.stop_container
+
+    async def slowly(container_id: str, timeout: int) -> None:
+        if container_id == "a-0":
+            await bench.clock.sleep(1)
+        await stop(container_id, timeout)
+
+    monkeypatch.setattr(bench.runtime, "stop_container", slowly)
+    names = ("first", "second", "third")
+    sidecars = [{"name": name, "image": f"{name}:1", "restartPolicy": "Always"} for name in names]
+    path = bench.pod("a", initContainers=sidecars, terminationGracePeriodSeconds=30)
+    await bench.until(lambda: bench.phase(path) == "Running")
+    bench.runtime.exit(exited, 1)
+    bench.api.delete_pod(path)
+    await bench.until(lambda: path not in bench.api.objects)
+    others = [f"{name}-0" for name in reversed(names) if name != exited]
+    assert [name for name, _ in bench.runtime.stops] == ["a-0", *others]
+
+
 async def test_all_pre_stop_hooks_begin_at_once_and_only_sigterm_waits_for_its_turn(
     bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from typing import Any
 
+import httpx
+
 from kubeclient.event_series import EventSeriesRecorder
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import RestClient
 from scheduler.binding import SchedulerClient
 from scheduler.devices.extended_resource_claims import ExtendedResourceClaim
 from scheduler.devices.state import ResourceClaimReservation
@@ -50,6 +55,31 @@ async def test_unschedulable_condition_has_observed_generation() -> None:
     await SchedulerClient(api.client(), recorders).mark_unschedulable(pod, "no room", 0.0)
     (condition,) = api.objects["/api/v1/namespaces/x/pods/web"]["status"]["conditions"]
     assert (condition["reason"], condition["observedGeneration"]) == ("Unschedulable", 3)
+
+
+async def test_each_write_names_the_uid_of_its_pod() -> None:
+    """A StatefulSet's next pod has the same name. What was decided for its predecessor must not apply to it."""
+    uids: list[tuple[str, str, str | None]] = []
+
+    def serve(request: httpx.Request) -> httpx.Response:
+        body = json.loads(request.content)
+        identity = body.get("preconditions" if request.method == "DELETE" else "metadata", {})
+        uids.append((request.method, request.url.path.rpartition("/")[2], identity.get("uid")))
+        return httpx.Response(200, json={})
+
+    client = SchedulerClient(RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(serve)), {})
+    pod = Pod(Meta("web-0", "x", uid="u"))
+    await client.mark_unschedulable(pod, "no room", 0.0)
+    await client.nominate(pod, "n1")
+    await client.evict(Pod(Meta("victim", "x", uid="v")), pod, 0.0)
+    await client.bind(pod, "n1")
+    assert uids == [
+        ("PATCH", "status", "u"),
+        ("PATCH", "status", "u"),
+        ("PATCH", "status", "v"),
+        ("DELETE", "victim", "v"),
+        ("POST", "binding", "u"),
+    ]
 
 
 async def test_a_pod_names_the_claim_for_its_extended_resources_last() -> None:

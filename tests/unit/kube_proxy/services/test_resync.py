@@ -4,6 +4,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 
@@ -11,6 +12,7 @@ from component_base.tasks import spawn
 from kube_proxy import nft
 from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.services import conntrack
 from kube_proxy.services.proxier import SYNC_PERIOD_SECONDS, Proxier
 from tests.support.manual_clock import ManualClock
@@ -164,3 +166,26 @@ async def test_a_port_for_health_checks_is_served_when_it_becomes_free(world: Ru
     await world.after(SYNC_PERIOD_SECONDS)
     socket.create_connection(("127.0.0.1", number)).close()
     await world.service.health.stop()
+
+
+def test_udp_flows_are_checked_for_every_address_of_a_service() -> None:
+    dns = ServicePort(
+        "x",
+        "dns",
+        "",
+        "udp",
+        53,
+        "10.96.0.10",
+        external_ips=("192.0.2.1",),
+        load_balancer_ips=("192.0.2.2", "192.0.2.3"),
+        secondary_ips=("192.0.2.4",),
+        node_port=30053,
+        endpoints=(Endpoint("10.244.0.2", 5353),),
+    )
+    addresses = ("10.96.0.10", "192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4")
+    frontends = [(b"", 30053), *((socket.inet_aton(address), 53) for address in addresses)]
+    moved = replace(dns, endpoints=(Endpoint("10.244.0.3", 5353),))
+    serving = frozenset({(socket.inet_aton("10.244.0.3"), 5353)})
+    assert conntrack.changed_frontends([dns], [moved]) == dict.fromkeys(frontends, serving)
+    assert conntrack.changed_frontends([], [moved]) == dict.fromkeys(frontends, serving)
+    assert conntrack.changed_frontends([dns], []) == dict.fromkeys(frontends, frozenset())

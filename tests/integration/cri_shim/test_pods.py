@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import subprocess
 from pathlib import Path
@@ -194,6 +195,15 @@ async def test_a_failed_network_leaves_nothing_behind(shim: Node) -> None:
         assert not network.status
         assert "nosuchplugin" in network.message
         with pytest.raises(RpcError, match="nosuchplugin"):
+            await shim.sandbox(shim.pod_config())
+    finally:
+        conf.write_text(good)
+    # This plugin exists, and fails after the one before it has allocated an address.
+    network_list = json.loads(good)
+    network_list["plugins"].append({"type": "tuning", "sysctl": {"net.ipv4.nosuchsetting": "1"}})
+    conf.write_text(json.dumps(network_list))
+    try:
+        with pytest.raises(RpcError, match="nosuchsetting"):
             await shim.sandbox(shim.pod_config())
     finally:
         conf.write_text(good)

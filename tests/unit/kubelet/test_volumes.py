@@ -496,3 +496,11 @@ def test_config_map_directory_has_upstreams_mode(tmp_path: Path, security: dict[
     owner = make_pod("a", volumes=[{"name": "settings", "configMap": {"name": "c"}}], securityContext=security)
     assert owner.spec.volumes
     assert mode(Path(volumes(tmp_path, tmp_path)._prepare_volume(owner, owner.spec.volumes[0]))) == expected
+
+
+@pytest.mark.parametrize("kept", [(), ("a",), ("a", "b")])
+def test_a_key_that_is_only_removed_leaves_the_volume(tmp_path: Path, kept: tuple[str, ...]) -> None:
+    payload = {name: FileProjection(b"text") for name in ("a", "b", "nested/c")}
+    write_atomically(tmp_path, payload)
+    assert write_atomically(tmp_path, {name: payload[name] for name in kept})
+    assert sorted(path.name for path in tmp_path.iterdir() if not path.name.startswith("..")) == list(kept)

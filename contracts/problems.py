@@ -64,7 +64,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     #: cluster/SUBJECT[/OBJECT], node/NODE/SUBJECT[/OBJECT] or namespace/NAMESPACE/KIND/NAME. It stays the same while
     #: the problem lasts, also if its reason changes.
     id: str
-    #: The ID without /OBJECT, for a subject that has an entry for each object. Earlier versions have one for all.
+    #: The ID without /OBJECT, for a subject that has an entry for each object.
     group: str = ""
     #: The name of the check that has found it.
     check: str
@@ -170,7 +170,7 @@ class ProblemList(msgspec.Struct, frozen=True, kw_only=True):
 
     checkedAt: float = 0.0
     checkedBy: str = ""
-    #: False while a control-plane node runs an earlier version: each `Problem.group` is then one entry.
+    #: False in a stored list of a version that had one entry for each `Problem.group`. Tenants do not get such a list.
     perObject: bool = False
     problems: list[Problem] = []
     #: Firing problems that were absent at the last check. They are resolved if they are absent again.
@@ -201,7 +201,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     """What a node has found on itself. A worker's is untrusted input."""
 
     checkedAt: float
-    #: Whether its version can continue a list that has an entry for each object.
+    #: True in all supported versions, whose lists have an entry for each object. An upgrade finds older nodes by it.
     perObject: bool = False
     problems: list[Problem] = []
     disks: list[Disk] = []

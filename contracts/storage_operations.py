@@ -26,6 +26,7 @@ TRANSFERS = f"/apis/{GROUP}/{VERSION}/volumetransfers"
 SCHEDULE_NAME = "default"
 DEFAULT_INTERVAL_SECONDS = 86_400
 #: On a schedule: the UIDs of the Nodes that an earlier version gave the storage credentials, and that still need them.
+#: This version never passes them on, and rejects an upgrade while there are any.
 SHARED_WITH_ANNOTATION = f"{GROUP}/credentials-shared-with"
 #: On a schedule: the names of the workers that have had access to its storage, until its owner has withdrawn that.
 WITHDRAW_ANNOTATION = f"{GROUP}/withdraw-access"
@@ -212,7 +213,7 @@ class ScheduleSpec(JsonStruct, frozen=True, kw_only=True):
     #: When a command last changed the schedule, in milliseconds since the epoch.
     #: Later credentials replace earlier ones.
     credentialsRevision: _Count = 0
-    #: Only for control-plane nodes that have not been upgraded yet.
+    #: Has no effect. Earlier versions have stored it.
     shareStorageCredentials: bool = False
     #: Whether no scheduled backup starts.
     suspend: bool = False
@@ -276,7 +277,7 @@ class ClusterBackup(Operation, frozen=True, kw_only=True):
 
     @property
     def is_scheduled(self) -> bool:
-        """Whether it counts for its schedule. So did each backup of 78240e613, whose result has no manifest."""
+        """Whether it counts for its schedule. So did each backup from before there were manifests."""
         status = self.status
         has_legacy_result = status.phase.is_final and bool(status.nodes) and not (status.backup or status.repository)
         return self.spec.scheduled or self.is_automatic or (has_legacy_result and not self.spec.verify)

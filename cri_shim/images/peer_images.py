@@ -132,10 +132,7 @@ async def _find_sources(flags: Mapping[str, Any]) -> tuple[KubeConfig, dict[str,
 
 
 def _has_no_image(error: Exception) -> bool:
-    if not isinstance(error, StatusError):
-        return False
-    # Earlier kubelets respond with 500, and have the gRPC code only in the text.
-    return error.code == 404 or any(f"code = {code} " in error.message for code in ("NotFound", "Unimplemented"))
+    return isinstance(error, StatusError) and error.code == 404
 
 
 def _reason(error: Exception) -> str:

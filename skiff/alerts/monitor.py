@@ -23,7 +23,6 @@ from skiff.alerts import (
     causes,
     local_state,
     messages,
-    mixed_versions,
     namespace_checks,
     node_checks,
     receivers,
@@ -94,11 +93,10 @@ class Monitor:
     ) -> bool:
         previous = stored.listed
         observed = self._observe(members, shared + self._receiver_problems(previous, settings), previous)
-        previous = mixed_versions.carry_over(previous, observed)
         kept = aggregation.limit(observed, {item.id for item in previous.problems}, self.clock.now())
         previous = tracking.forget(previous, {item.id for item in observed} - {item.id for item in kept})
         listed = self._advance(previous, self._with_namespace_uids(kept), settings)
-        listed = replace(listed, checkedBy=self.node.node_name, perObject=members.per_object)
+        listed = replace(listed, checkedBy=self.node.node_name, perObject=True)
         version = store.call(self.node, self.layout, partial(store.write_list, listed, stored.resource_version))
         if version is None:
             return False
@@ -128,11 +126,8 @@ class Monitor:
         for item in shared:  # only etcd notices the loss of a control-plane node that has no Node
             if item.reason == "EtcdMemberDown":
                 lost_ids |= dict.fromkeys((members.reports.keys() - addresses.keys()) & set(item.dependsOn), item.id)
-        if not members.per_object:
-            observed = list(map(mixed_versions.as_group, observed))
         observed = list(causes.attribute_to_nodes(observed, lost_ids, addresses))
-        merged = aggregation.merge(causes.attribute_to_objects(observed))
-        return list(mixed_versions.attribute_backups(merged))
+        return aggregation.merge(causes.attribute_to_objects(observed))
 
     def _with_namespace_uids(self, problems: list[Problem]) -> list[Problem]:
         """A problem that cannot be checked can outlast its namespace, whose name may go to another tenant."""

@@ -53,11 +53,6 @@ class Members:
     #: The PVCs by the node that has their volume. They are only read if a report names one.
     claims: dict[str, list[ObjectReference]]
 
-    @property
-    def per_object(self) -> bool:
-        """Whether every node that may write the list can continue one with an entry for each object."""
-        return all(report.perObject for name in self.control_plane if (report := self.reports.get(name)))
-
 
 def call(node: ClusterSettings, layout: Layout, request: Callable[[RestClient], Awaitable[T]]) -> T:
     """Calls the API with this node's credentials, for up to CALL_SECONDS. Raises CommandError."""

@@ -12,7 +12,6 @@ import msgspec
 from component_base.durability import write_private
 from component_base.file_locks import file_lock
 from contracts.storage_operations import ScheduleSpec
-from skiff.backup import legacy_schedule, worker_passwords
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
@@ -44,9 +43,7 @@ def load(layout: Layout) -> dict[str, StoredSchedule]:
     except msgspec.DecodeError as error:
         raise CommandError(f"{layout.backup_credentials} is damaged; for each schedule, {HINT}") from error
     except FileNotFoundError:
-        legacy = legacy_schedule.load(layout)
-        is_main = legacy and not worker_passwords.worker_name_from_password(legacy.access.password)
-        return {INHERITED: inherited(legacy.access)} if legacy and is_main else {}
+        return {}
 
 
 def repositories(layout: Layout) -> dict[str, RepositoryAccess]:

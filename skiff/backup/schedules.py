@@ -11,8 +11,8 @@ from component_base.file_locks import file_lock
 from contracts.incarnation import RESUME_COMMAND
 from contracts.problems import ObjectReference
 from kinds.parts import ages
-from skiff.backup import attempts, credentials, file_destination, legacy_schedule, repository_check
-from skiff.node.config import backup_schedule
+from skiff.backup import attempts, credentials, file_destination, repository_check
+from skiff.node.config import backup_schedule, oldest_version
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import idle_disks
 from skiff.node.host.preflight import Finding
@@ -125,7 +125,8 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
             objects=(ObjectReference("Repository", location),),
             reason="BackupAccessRemains",
         )
-    yield from legacy_schedule.findings(config, layout)
+    if unadopted := oldest_version.unadopted_schedule(layout):
+        yield Finding("this node's backup schedule", False, *unadopted, reason="BackupScheduleInvalid")
     yield from _check_repositories(layout, now)
 
 

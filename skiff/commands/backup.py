@@ -5,6 +5,7 @@ import shutil
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import click
 import msgspec
@@ -32,7 +33,6 @@ from skiff.backup.repository import Backups, cluster_id_of
 from skiff.backup.restic import read_password
 from skiff.backup.schedules import backup_lock
 from skiff.commands import backup_files, backup_password, backup_printing, history_spool
-from skiff.commands.backup_old_forms import BackupGroup
 from skiff.commands.backup_schedule import schedule_group
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
 from skiff.commands.repository_options import (
@@ -57,7 +57,17 @@ from skiff.storage import backup_deletion, cluster, cluster_backup, schedule
 from skiff.storage.verification import Options
 
 
-@click.group(cls=BackupGroup)
+class _BackupGroup(click.Group):
+    """Reports an OSError of a subcommand in one line."""
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except OSError as error:
+            fail(str(error))
+
+
+@click.group(cls=_BackupGroup)
 def backup() -> None:
     """Create, schedule, list, verify and delete backups. `skiff restore` restores them.
 

@@ -22,7 +22,6 @@ from skiff.backup import (
     credentials,
     file_destination,
     host_paths,
-    legacy_schedule,
     retention,
     schedule_changes,
     storage_variables,
@@ -164,21 +163,11 @@ def run_now(state_dir: Path, name: str) -> None:
 @schedule_group.command()
 @STATE_DIR
 @_NAME
-@YES
-def off(state_dir: Path, name: str, yes: bool) -> None:
-    """Turn off a schedule, and remove its credentials from the nodes. Its backups and settings stay.
-
-    On a worker, this removes the schedule and credentials that an earlier version has stored there.
-    """
+@click.option("--yes", "-y", is_flag=True, hidden=True, expose_value=False, help="Has no effect; nothing is asked.")
+def off(state_dir: Path, name: str) -> None:
+    """Turn off a schedule, and remove its credentials from the nodes. Its backups and settings stay."""
     layout = Layout.of(state_dir)
     config = settings.require(layout)
-    if config.role == "worker" and not name and (stored := legacy_schedule.load(layout)) and stored.is_own:
-        click.echo(f"This removes the password for {stored.access}; `skiff backup worker-password` derives it again.")
-        if not yes:
-            confirm_deletion("Remove this node's own schedule?")
-        legacy_schedule.remove(layout)
-        click.echo("Its backups stay. Rotate the storage credentials that this node had, or withdraw its mount.")
-        return
     require_control_plane(state_dir)
     problems = cluster.run(layout, ProgressPrinter(SystemClock()).report, partial(schedule.turn_off, name=name))
     click.echo("Scheduled backups to the repository are off; existing backups stay.")

@@ -1,6 +1,5 @@
-"""Command groups whose help is ordered by task, and the old names of renamed commands."""
+"""Command groups whose help is ordered by task."""
 
-import copy
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -28,18 +27,3 @@ class SectionedGroup(click.Group):
             if rows:
                 with formatter.section(heading):
                     formatter.write_dl(rows)
-
-
-def deprecated_alias(command: click.Command, name: str, notice: str) -> click.Command:
-    """Returns a hidden command that prints `notice` to stderr, and then does the same as `command`."""
-
-    def run(**arguments: Any) -> None:
-        click.echo(f"warning: {notice}", err=True)
-        click.get_current_context().invoke(command, **arguments)
-
-    alias = copy.copy(command)
-    alias.name = name
-    alias.hidden = True
-    alias.help = f"Deprecated: {notice}."
-    alias.callback = run
-    return alias

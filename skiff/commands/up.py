@@ -41,15 +41,23 @@ from skiff.commands.node_options import (
     read_token,
 )
 from skiff.errors import CommandError
+from skiff.maintenance import upgrade_checks
 from skiff.manifests.documents import unreadable_files
 from skiff.manifests.files import directory_of
 from skiff.node import workflow
-from skiff.node.config import component_processes, node_state, reserved_memory, settings, user_kubeconfig
+from skiff.node.config import (
+    component_processes,
+    node_state,
+    oldest_version,
+    reserved_memory,
+    settings,
+    user_kubeconfig,
+)
 from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.node.config.user_kubeconfig import CONTEXT
 from skiff.node.connectivity import diagnosis
 from skiff.node.host import cidr_conflicts, node_ip, preflight
-from skiff.node.membership import pod_network
+from skiff.node.membership import node_versions, pod_network
 from skiff.node.phases import preset_token, startup
 from skiff.node.supervisor import launch, status
 from skiff.pki import encryption, external_etcd, preset_tokens
@@ -385,6 +393,8 @@ def print_plan(node: ClusterSettings, layout: Layout, token: preset_token.TokenR
 def start(context: startup.StartContext, etcd_certificates: Path | None, foreground: bool) -> None:
     """Starts the node. With `foreground`, this process becomes its supervisor. Raises CommandError, RpcError."""
     workflow.run(startup.PREFLIGHT, context)
+    if not foreground:
+        _check_upgrade(context.layout, context.report)
     if context.node.volumes_dir and not node_state.has_run(context.layout):
         volume_data.make_private(Path(context.node.volumes_dir))
     if context.node.container_runtime == "docker":
@@ -400,6 +410,20 @@ def start(context: startup.StartContext, etcd_certificates: Path | None, foregro
             f"warning: {firewall} is active and may block pods; `skiff doctor` prints the rules that they need"
         )
     workflow.run(startup.UP, context)
+
+
+def _check_upgrade(layout: Layout, report: workflow.Reporter) -> None:
+    """Raises CommandError if this would replace another version that runs, and `skiff upgrade` would reject that.
+
+    A stopped node always starts, as it must at boot. `skiff status` then reports what remains to be done.
+    """
+    running = settings.load(layout.settings)
+    if running is None or launch.is_supervised(layout):
+        return
+    if launch.supervisor_pid(layout) and not node_versions.running_version(layout):
+        upgrade_checks.check(running, layout, warn=report)
+    elif unadopted := oldest_version.unadopted_schedule(layout):
+        report(f"warning: {'; '.join(unadopted)}")
 
 
 def docker_socket(address: str) -> str | None:

@@ -12,6 +12,7 @@ from component_base.durability import write_private
 from contracts.maintenance import DEFAULT_TIMEOUT_SECONDS, MaintenanceSpec
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.maintenance import DRY_RUN, TIMEOUT, run_maintenance
+from skiff.maintenance import upgrade_checks
 from skiff.node import workflow
 from skiff.node.config import component_processes, protections, settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -66,6 +67,9 @@ def _upgrade_this_node(state_dir: Path, is_rollback: bool) -> None:
         preflight.require_tools(node.pods)  # a new version may need additional binaries
         with workflow.lock(layout, progress.report):
             storage_checks.check(layout)
+            if not is_rollback:
+                # An unfinished upgrade has passed the checks, and may have left the API down.
+                upgrade_checks.check(node, layout, progress.report if layout.upgrade_marker.exists() else None)
             startup.record_node(layout)
             storage_checks.accept_current_storage(layout)
             asyncio.run(upgrade_node(node, layout, clock, progress, is_rollback))

@@ -35,7 +35,7 @@ from skiff.backup import file_move_journal, inventory, volume_data
 from skiff.backup.schedules import backup_lock
 from skiff.commands import history_spool, volume_transfers
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
-from skiff.commands.groups import SectionedGroup, deprecated_alias
+from skiff.commands.groups import SectionedGroup
 from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.yaml_json import to_yaml
@@ -319,18 +319,6 @@ def set_directory(directory: Path, state_dir: Path, yes: bool) -> None:
         report(f"the volumes are in {directory}")
         if was_running:
             startup.start_node(settings.require(layout), layout, report)
-
-
-volumes.add_command(
-    deprecated_alias(list_local, "list", "`list` is now `skiff volumes local`; `skiff volumes status` shows all nodes")
-)
-volumes.add_command(
-    deprecated_alias(
-        set_directory,
-        "move",
-        "`move` is now `skiff volumes set-directory`; `skiff volumes migrate` moves a PVC to another node",
-    )
-)
 
 
 def _check_path_lengths(local: LocalPathVolumeStore, staging: Path) -> None:

@@ -5,54 +5,23 @@ labels it as detached. Nothing attaches or deletes it after that.
 """
 
 import itertools
-import shlex
 from collections.abc import Collection, Iterator, Sequence
 
 from apimachinery import Obj
-from apimachinery.errors import StatusError
 from component_base.suggested_commands import shell_command
-from skiff.compose.documents import Document, pod_of
-from skiff.compose.objects import ProjectObjects, container_status, is_running, is_used, name_of, path_of, service_of
+from skiff.compose.objects import ProjectObjects, is_running, is_used, name_of, path_of, service_of
 from skiff.compose.project import Project, object_name
 from skiff.compose.storage import (
     IMAGE_VOLUMES_ANNOTATION,
-    RESOLVE_FUNCTION,
     VOLUME_ANNOTATION,
     clean_path,
     declared_claims,
     has_image_volumes,
-    toolbox_container,
 )
 from skiff.errors import CommandError
+from skiff.node.config import oldest_version
 
 DETACHED_LABEL = "skiff.dev/compose-detached"
-#: Stops the processes of the container $CONTAINER, and defines `copy PATH VOLUME`. They continue only after a failure,
-#: since later writes would be lost.
-_RESCUE_SCRIPT = """\
-processes() { grep -ls "$CONTAINER" /proc/[0-9]*/cgroup | cut -d/ -f3; }
-trap 'kill -CONT `processes`' EXIT
-trap 'exit 1' TERM
-for round in 1 2 3; do kill -STOP `processes` || true; sleep 0.2; done
-start_times() {
-  for pid in `processes`; do sed 's/.*) //' "/proc/$pid/stat" | cut -d' ' -f20 | sed "s/.*/& $pid/"; done
-}
-# The main process is the oldest. Others may have another root directory or mount namespace.
-main=`start_times | sort -k1,1n -k2,2n | head -n1 | cut -d' ' -f2`
-root=/proc/$main/root
-is_mounted() { cut -d' ' -f5 "/proc/$main/mountinfo" | sed 's/[\\]040/ /g' | grep -qxF "$1"; }
-# mountinfo lists only what is below the root directory of the process.
-for path in / /proc /etc/hosts; do
-  is_mounted $path || { echo "the container's main process has exited or changed its root directory" >&2; exit 1; }
-done
-copy() {
-  resolve "$root" "$1"
-  # Only a mount point is a volume. The old image may not have declared this one.
-  if is_mounted "$path"; then
-    cp -a "$root$path/." "$2" &
-    wait $!
-  fi
-}
-"""
 
 
 def _listed_paths(service: Obj) -> list[str]:
@@ -118,7 +87,7 @@ def assign(
         paths -= {clean_path(mount["target"]) for mount in mounts}
         paths -= {clean_path(entry.partition(":")[0]) for entry in service.get("tmpfs", ())}
         mounts += [{"type": "volume", "target": path} for path in sorted(paths - {"/"})]
-        # `rescue` needs an empty volume, and an earlier attempt may have been interrupted.
+        # An earlier version may have left a partial copy of these files in a volume.
         unsaved = {path for pod in pods for path in _unsaved_paths(project, name, pod)}
         for path in _listed_paths(service):
             existing = None if name in renew or clean_path(path) in unsaved else current.get((name, clean_path(path)))
@@ -133,17 +102,27 @@ def assign(
             taken.add(claim)
 
 
-def require_rescuable(project: Project, pods: Sequence[Obj], services: Collection[str]) -> None:
-    """Raises CommandError if these services' pods may have files that `rescue` cannot copy. Call `assign` first."""
+def require_no_loss(project: Project, pods: Sequence[Obj], services: Collection[str], forced: Collection[str]) -> None:
+    """Raises CommandError if replacing these services' pods may lose files of an image's VOLUME. Call `assign` first.
+
+    The `forced` services may lose those that would get no PVC in any case. Docker keeps the others even then.
+    """
     for name, pod in itertools.product(services, filter(is_running, pods)):
-        is_old = IMAGE_VOLUMES_ANNOTATION not in pod["metadata"].get("annotations", {})
-        saved = {
+        unsaved = _unsaved_paths(project, name, pod)
+        with_claim = {
             clean_path(path) for (owner, path), claim in project.anonymous_claims.items() if owner == name and claim
         }
-        lost = ", ".join(sorted(_unsaved_paths(project, name, pod) - saved))
+        if unsaved & with_claim:
+            raise CommandError(
+                f"no service was changed, since {name} would lose the files in {', '.join(sorted(unsaved))}; "
+                f"`skiff compose up` of commit {oldest_version.COMMIT} copies them to a PVC. Or save what you need "
+                "with `kubectl cp`, and pass --force-recreate --renew-anon-volumes"
+            )
+        lost = ", ".join(sorted(unsaved))
+        is_old = IMAGE_VOLUMES_ANNOTATION not in pod["metadata"].get("annotations", {})
         if is_old and service_of(pod) == object_name(name) and not project.knows_image(name):
             lost = "any VOLUME of its image that is not under `volumes`"
-        if lost:
+        if lost and name not in forced:
             raise CommandError(
                 f"no service was changed, since {name} would lose the files in {lost}; "
                 "save what you need with `kubectl cp`, and pass --force-recreate"
@@ -185,44 +164,3 @@ def report_detached(objects: ProjectObjects, claims: Sequence[Obj]) -> None:
         objects.report(
             f"kept the anonymous volumes {names}, which `up` will not attach again; `{command}` deletes them"
         )
-
-
-async def rescue(objects: ProjectObjects, workload: Document) -> None:
-    """Copies an image's VOLUMEs from a container without PVCs for them, as older versions started it, to their PVCs.
-
-    The copy is crash-consistent, and the container stays stopped. Raises CommandError, and then leaves it running.
-    """
-    project, name = objects.project, workload.service
-    pods = [pod for pod in await objects.pods(name) if _unsaved_paths(project, name, pod)]
-    if not pods:
-        return
-    paths = _unsaved_paths(project, name, pods[0])
-    spec = pod_of(workload.manifest)
-    script = RESOLVE_FUNCTION + _RESCUE_SCRIPT
-    mounts = []
-    for mount in spec["containers"][0].get("volumeMounts", ()):
-        path = clean_path(mount["mountPath"])
-        if path in paths and project.anonymous_claims.get((name, mount["mountPath"])):
-            objects.report(f"copying {path} of {name} to a volume that outlives the container")
-            mounts.append({"name": mount["name"], "mountPath": f"/volumes/{mount['name']}"})
-            script += f"copy {shlex.quote(path)} /volumes/{mount['name']}\n"
-    if not mounts:
-        return
-    container = toolbox_container("copy", script + "sync -f /volumes/*\ntrap - EXIT\n", mounts)
-    container["env"] = [{"name": "CONTAINER", "value": container_status(pods[0])["containerID"].partition("://")[2]}]
-    container["securityContext"] = {"privileged": True}
-    # With nodeName, the scheduler would not have the PVCs provisioned.
-    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [pods[0]["spec"]["nodeName"]]}]}
-    helper = {
-        "hostPID": True,
-        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
-        "containers": [container],
-        "volumes": [volume for volume in spec["volumes"] if any(mount["name"] == volume["name"] for mount in mounts)],
-    }
-    try:
-        await objects.output_of(name, helper, "copy the files")
-    except (StatusError, CommandError) as error:
-        hint = "save them with `kubectl cp`, and run `skiff compose down`"
-        raise CommandError(
-            f"{name} was not replaced, since it would lose its image's volumes; {hint}: {error}"
-        ) from error

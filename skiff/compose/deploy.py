@@ -15,7 +15,7 @@ from diagnostics.why.collector import diagnose
 from diagnostics.why.report import format_diagnosis
 from kubeclient.request_errors import failures
 from kubeclient.rest import APPLY_PATCH
-from skiff.compose import anonymous_volumes, liveness, networking
+from skiff.compose import liveness, networking
 from skiff.compose.containers import readiness_probe
 from skiff.compose.documents import KINDS, PROJECT_LABEL, WORKLOADS, Document, pod_of
 from skiff.compose.objects import (
@@ -155,7 +155,7 @@ class Deployer:
         if workload is None:
             raise CommandError(f"service {name} has not been started; run `skiff compose up`")
         if not has_image_volumes(workload["spec"]["template"]):
-            hint = "`skiff compose up --force-recreate` keeps them where it can read the image"
+            hint = "run `skiff compose up` where it can read the image"
             raise CommandError(f"{name} would lose the files in its image's VOLUME, if it has one; {hint}")
         return Document(workload, "", name)
 
@@ -262,7 +262,6 @@ class Deployer:
             self.started.add(name)
         elif is_changed or _must_start(existing, pods, rerun):
             self._report(f"restarting {name}")
-            await anonymous_volumes.rescue(self._objects, document)
             self.started.add(name)
             if "Job" in (existing["kind"], document.kind):  # its template is immutable
                 await self._objects.delete([existing])

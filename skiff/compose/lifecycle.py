@@ -95,9 +95,9 @@ async def up(
     pods = await objects.pods(*project.services)
     workloads = await objects.owned(*WORKLOADS)
     anonymous_volumes.assign(project, claims, pods, options.renew, options.one_off, workloads=workloads)
-    anonymous_volumes.require_rescuable(
-        project, pods, sorted(project.services.keys() - {*options.recreate, options.one_off})
-    )
+    discarded = set(options.recreate) & set(options.renew)
+    kept = sorted(project.services.keys() - {*discarded, options.one_off})
+    anonymous_volumes.require_no_loss(project, pods, kept, forced=options.recreate)
     documents = manifests.convert(project)
     print_warnings(project)
     _create_bind_sources(project)

@@ -122,7 +122,7 @@ class Project:
         return policy, int(retries) if retries.isdecimal() else 0
 
     def knows_image(self, name: str) -> bool:
-        """Returns whether the configuration of a service's image was read. Older nodes list only its ID."""
+        """Returns whether the configuration of a service's image was read."""
         return "config" in self.images.get(name, {})
 
     def image_config(self, name: str) -> Obj:

@@ -21,10 +21,10 @@ from contracts.maintenance import ClusterMaintenance, MaintenanceSpec
 from contracts.storage_operations import Phase
 from skiff.backup import datastore
 from skiff.errors import CommandError
-from skiff.maintenance import cluster_access, coordinator
+from skiff.maintenance import cluster_access, coordinator, upgrade_checks
 from skiff.maintenance.plan import ControlPlane, Plan, make_plan
 from skiff.maintenance.steps import MaintenanceCheckpoint
-from skiff.node.config import settings
+from skiff.node.config import oldest_version, settings
 from skiff.node.host.package_files import Package
 from skiff.node.membership import node_versions
 from skiff.storage.agent.connection import printable
@@ -62,7 +62,7 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
             async with cluster.agent(name, node) as agent:
                 return await agent.call(NodeMaintenance.inspect, request.type)
         except UnknownMethodError:
-            return f"node {name} runs a version without this command; run `skiff upgrade` there by hand, once"
+            return f"node {name} is older than commit {oldest_version.COMMIT}; {oldest_version.MANUAL}"
         except AgentError as error:
             return str(error)
 
@@ -70,10 +70,8 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
         control_plane.order(request.nodes or {*members, *snapshot.nodes}), inspect
     )
     plan = make_plan(request, packages, control_plane, hosts, snapshot)
-    if await cluster.find(f"{maintenance.MAINTENANCES}?limit=1") is None:
-        plan.obstacles.append(
-            "the control plane runs a version without this command; run `skiff upgrade` by hand, once"
-        )
+    if request.type == "Upgrade":
+        plan.obstacles += await upgrade_checks.cluster_obstacles(cluster.client, cluster.node_name)
     return plan
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from component_base.clock import SystemClock
@@ -19,7 +18,7 @@ from skiff.storage.agent.delta_sender import DeltaSender
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
-from skiff.storage.agent_client import Agent, AgentError, UnknownMethodError, UnreachableError
+from skiff.storage.agent_client import Agent, AgentError, UnreachableError
 
 PROGRESS_SECONDS = 5.0
 #: How long the destination may take to report its own error after the source has failed.
@@ -72,11 +71,10 @@ async def send_round(
     report: Reporter,
 ) -> str:
     """Copies about `size` bytes of a volume with `send`. Returns what the destination cannot store, or ""."""
-    is_checked = False
-    with suppress(UnknownMethodError):  # with an earlier version, whatever rsync cannot copy is an error
-        if (attributes := await source.call(Sender.list_attributes, name)) is not None:
-            await destination.call(Receiver.expect_attributes, name, attributes)
-            is_checked = True
+    attributes = await source.call(Sender.list_attributes, name)
+    is_checked = attributes is not None
+    if attributes is not None:
+        await destination.call(Receiver.expect_attributes, name, attributes)
     calls = destination.call(Receiver.receive, name, planned), source.call(send, name, is_checked)
     await relay(source, destination, size, report, *calls)
     return printable(await destination.call(Receiver.describe_gaps, name)) if is_checked else ""
@@ -189,15 +187,9 @@ class GroupCopy:
     async def _begin_blocks(self) -> str:
         """Tells the source what the destination has. Returns why they cannot transfer blocks, or ""."""
         source, destination, key = self.source, self.destination, secrets.token_bytes(KEY_BYTES)
-        try:
-            if not await source.call(DeltaSender.prepare, self._bases, key):
-                return f"node {source.node} has too little memory to list the files"
-        except UnknownMethodError:
-            return f"node {source.node} needs `skiff upgrade`"
-        try:
-            bases = {name: await destination.call(DeltaReceiver.describe_base, name, key) for name in self.claims}
-        except UnknownMethodError:
-            return f"node {destination.node} needs `skiff upgrade`"
+        if not await source.call(DeltaSender.prepare, self._bases, key):
+            return f"node {source.node} has too little memory to list the files"
+        bases = {name: await destination.call(DeltaReceiver.describe_base, name, key) for name in self.claims}
         for name, base in bases.items():
             if not await source.call(DeltaSender.accept_base, name, base):
                 await relay(source, destination, 0, lambda _: None, self._pass_listing(name))

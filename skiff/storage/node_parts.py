@@ -10,28 +10,21 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from contracts.backup_manifests import Manifest
-from contracts.storage_operations import (
-    SCHEDULE_NAME,
-    SHARED_WITH_ANNOTATION,
-    ClusterBackupSchedule,
-    NodeStatus,
-)
+from contracts.storage_operations import ClusterBackupSchedule, NodeStatus
 from skiff.backup import credentials
 from skiff.backup.catalog import RUN_TAG, NodeBackup
-from skiff.backup.legacy_schedule import LegacySchedule
 from skiff.backup.node_backup import PartRequest
 from skiff.backup.repository import Backups
 from skiff.backup.repository_writer import RepositoryWriter
 from skiff.backup.restic import RepositoryAccess, Restic
-from skiff.backup.retention import KEEP_ALL
 from skiff.errors import CommandError
+from skiff.node.config import oldest_version
 from skiff.node.workflow import Reporter
 from skiff.storage import repository_keys, schedule
-from skiff.storage.agent.backups import Identity, NodeBackups, Outcome
+from skiff.storage.agent.backups import NodeBackups, Outcome
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent_client import Agent, AgentError
 from skiff.storage.cluster import Cluster
-from skiff.storage.relay import backends, rclone_remotes
 from skiff.storage.relay.session import relay
 
 #: Its next attempt continues the upload.
@@ -100,27 +93,22 @@ class PartWriter:
         """Fills in `part`. `in_main` has the snapshots that the main repository had before."""
         try:
             async with asyncio.timeout(MAX_NODE_SECONDS), self.cluster.agent(part.node, node, self.report) as agent:
-                await self._write(part, agent, node, in_main)
+                await self._write(part, agent, in_main)
         except (CommandError, OSError) as error:
             reason = printable(str(error)) or "it takes too long"
             part.problems.append(reason if isinstance(error, AgentError) else f"node {part.node}: {reason}")
             self.report(part.problems[-1])
 
-    async def _write(self, part: Part, agent: Agent, node: Obj | None, in_main: set[str]) -> None:
+    async def _write(self, part: Part, agent: Agent, in_main: set[str]) -> None:
         identity = await schedule.identify(self.cluster, agent)
         part.is_worker = not identity.proof
         worker = part.node if part.is_worker else ""
-        if self.schedule and identity.has_relay and not worker:
+        if not identity.has_relay:
+            raise CommandError(f"it is older than commit {oldest_version.COMMIT}; {oldest_version.MANUAL}")
+        if self.schedule and not worker:
             await self._share_credentials(agent, self.schedule)
         earlier = await asyncio.to_thread(self._prepare, worker) if worker else in_main
-        access = self.writer.repository.access(worker)
-        is_legacy = not identity.has_relay
-        if worker and backends.lacks_rclone(access) and self._has_had_credentials(node):
-            part.problems.append(f"node {worker} keeps its credentials without rclone; {rclone_remotes.INSTALL_HINT}")
-            is_legacy = True
-        outcome = await (
-            self._upload_legacy(agent, node, identity, access) if is_legacy else self._upload(agent, worker)
-        )
+        outcome = await self._upload(agent, worker)
         part.problems += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.problems]
         part.warnings += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.warnings]
         request = self.request_for(part.node)
@@ -128,16 +116,7 @@ class PartWriter:
             saved.excluded not in ((), request.excluded_from(name)) for name, saved in outcome.backup.stored.items()
         ):
             raise CommandError("it has left out directories that are not excluded")
-        if is_legacy and (request.directories or not request.excluded.keys().isdisjoint(outcome.backup.stored)):
-            part.warnings.append(f"node {part.node} ignores exclusions and host directories until it is upgraded")
         part.backup = await asyncio.to_thread(self.writer.accept, worker, outcome.backup, earlier)
-        if self.schedule and not is_legacy:
-            retire = NodeBackups.retire_legacy_schedule
-            had_access = await agent.call(retire, without_credentials(access), self.schedule.spec)
-            if worker and node:
-                await schedule.record_relayed(self.cluster, self.schedule.metadata.name, node, had_access)
-            if worker and had_access:
-                self.report(f"node {worker} has removed its storage credentials; rotate them, or withdraw its mount")
 
     def _prepare(self, worker: str) -> set[str]:
         prepare = partial(self.writer.prepare, worker, self.interval)
@@ -158,26 +137,3 @@ class PartWriter:
             async with relay(agent, restic, f"{RUN_TAG}={request.run}"):
                 return await agent.call(NodeBackups.write_part, without_credentials(restic.access), True, request)
         return await agent.call(NodeBackups.write_part, restic.access, False, request)
-
-    def _has_had_credentials(self, node: Obj | None) -> bool:
-        """Any worker can pretend to run an earlier version, so this is decided by what the upgrade has recorded."""
-        shared = schedule.listed(self.schedule, SHARED_WITH_ANNOTATION) if self.schedule else ()
-        return node is not None and node["metadata"]["uid"] in shared
-
-    async def _upload_legacy(
-        self, agent: Agent, node: Obj | None, identity: Identity, access: RepositoryAccess
-    ) -> Outcome:
-        if self.schedule is None or not (self.schedule.metadata.name == SCHEDULE_NAME or identity.has_own_schedule):
-            raise CommandError(f"its version knows only the schedule {SCHEDULE_NAME}; run `skiff upgrade` there")
-        if not identity.has_own_schedule:
-            if not (identity.proof or self._has_had_credentials(node) or access == without_credentials(access)):
-                raise CommandError("its version would need the storage credentials; run `skiff upgrade` there")
-            legacy = LegacySchedule(
-                access=access,
-                every_seconds=self.interval,
-                keep=KEEP_ALL.keep,
-                # With the current one, it would compete for the coordination of backups.
-                revision=max(1, self.schedule.spec.credentialsRevision - 1),
-            )
-            await agent.call(NodeBackups.configure_legacy, legacy)
-        return await agent.call(NodeBackups.back_up_legacy, {})

@@ -18,9 +18,6 @@ def check(transfer: VolumeTransfer, volumes: Sequence[Volume]) -> None:
         if (volume := by_name.get(request.name)) is None:
             raise CommandError(f"{request.name} is not a `standard` PersistentVolume")
         if not request.uid:
-            # Earlier controller managers name only the node, and never choose older data.
-            if transfer.is_automatic and spec.source and not (request.copy or request.snapshot):
-                continue
             raise CommandError(f"spec.volumes lacks the uid and generation of {volume.name}. {_ADVICE}")
         # A periodic replication is for whatever data are current when its turn comes.
         is_periodic = transfer.is_automatic and spec.type == "Replicate"

@@ -4,7 +4,6 @@ All functions raise CommandError, StatusError or TransportError, and can be repe
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -15,7 +14,6 @@ from contracts.volume_records import Repair, VolumeRecord
 from skiff.errors import CommandError
 from skiff.storage import volume_pods
 from skiff.storage.agent.volumes import NodeVolumes
-from skiff.storage.agent_client import UnknownMethodError
 from skiff.storage.cluster import Cluster, Volume
 
 
@@ -44,8 +42,7 @@ async def release(cluster: Cluster, claims: Sequence[str]) -> None:
         if volume.record.repair is None:
             cluster.report(f"PVC {volume.claim} is not held")
             continue
-        with suppress(UnknownMethodError):  # earlier versions have no mark on the disk
-            await _mark_disk(cluster, volume, is_held=False)
+        await _mark_disk(cluster, volume, is_held=False)
         await _update(cluster, volume, _released)
         cluster.report(f"PVC {volume.claim} is released; its pods can start")
 

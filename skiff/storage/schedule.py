@@ -19,15 +19,14 @@ from contracts import storage_operations as api
 from contracts.storage_operations import SCHEDULE_NAME, ClusterBackupSchedule
 from kubeclient.paths import path_segment
 from kubeclient.rest import MERGE_PATCH
-from skiff.backup import credentials, legacy_schedule
+from skiff.backup import credentials
 from skiff.backup.credentials import HINT, StoredSchedule
-from skiff.backup.legacy_schedule import LegacySchedule
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
 from skiff.storage.agent.backups import Identity, NodeBackups, control_plane_proof
-from skiff.storage.agent_client import Agent, UnknownMethodError
+from skiff.storage.agent_client import Agent
 from skiff.storage.cluster import Cluster
 
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
@@ -132,24 +131,6 @@ def listed(schedule: ClusterBackupSchedule, annotation: str) -> set[str]:
     return set(schedule.metadata.annotations.get(annotation, "").split())
 
 
-async def record_relayed(cluster: Cluster, name: str, node: Obj, had_access: bool) -> None:
-    """Notes that a worker never needs the storage credentials again, and whether it has just removed its own."""
-
-    async def attempt() -> None:
-        current = await require(cluster, name)
-        shared, withdrawn = listed(current, api.SHARED_WITH_ANNOTATION), listed(current, api.WITHDRAW_ANNOTATION)
-        if had_access or node["metadata"]["uid"] in shared:
-            lists = {
-                api.SHARED_WITH_ANNOTATION: shared - {node["metadata"]["uid"]},
-                api.WITHDRAW_ANNOTATION: withdrawn | {node["metadata"]["name"]},
-            }
-            annotations = {key: " ".join(sorted(values)) or None for key, values in lists.items()}
-            metadata = {"resourceVersion": current.metadata.resourceVersion, "annotations": annotations}
-            await cluster.client.patch(_path(name), {"metadata": metadata}, MERGE_PATCH)
-
-    await cluster.retry(attempt, 409)
-
-
 async def distribute(cluster: Cluster, name: str, required: Collection[str] = ()) -> list[str]:
     """Gives the other control-plane nodes a schedule's credentials. Returns their problems.
 
@@ -181,10 +162,7 @@ async def turn_off(cluster: Cluster, name: str) -> list[str]:
     await cluster.client.patch(_path(name), {"spec": spec}, MERGE_PATCH)
 
     async def forget(agent: Agent) -> None:
-        with suppress(UnknownMethodError):
-            await agent.call(NodeBackups.forget_schedule, name, current.spec.repository)
-        if name == SCHEDULE_NAME:
-            await agent.call(NodeBackups.unschedule_legacy)
+        await agent.call(NodeBackups.forget_schedule, name, current.spec.repository)
 
     return await _on_each(cluster, {cluster.node_name: {}} | await cluster.nodes(), forget)
 
@@ -210,13 +188,7 @@ async def _on_each(cluster: Cluster, nodes: Mapping[str, Obj], work: Callable[[A
 
 
 async def carry_over(cluster: Cluster) -> None:
-    """Publishes this control-plane node's schedules if an earlier version wrote them, or a restore has lost them."""
-    # Another node's backup can create the file before this runs.
-    inherited = credentials.load(cluster.layout).get(credentials.INHERITED)
-    if inherited and (legacy := legacy_schedule.load(cluster.layout)):
-        is_unclaimed = legacy.is_own and legacy.access == inherited.access
-        if is_unclaimed or not cluster.layout.backup_credentials.exists():
-            await _adopt(cluster, legacy)
+    """Publishes this control-plane node's schedules if a restore has lost them."""
     stored = credentials.load(cluster.layout)
     schedules = await read_all(cluster) if stored else {}
     for name, entry in stored.items():
@@ -225,29 +197,3 @@ async def carry_over(cluster: Cluster) -> None:
         if is_lost and entry.spec.credentialsRevision:
             await publish(cluster, name, entry, current, {api.SHARED_WITH_ANNOTATION: None})
             cluster.report(f"all nodes are backed up to {entry.access}")
-
-
-async def _adopt(cluster: Cluster, legacy: LegacySchedule) -> None:
-    """The new revision makes the control-plane nodes of the earlier version leave the backups to upgraded ones."""
-    schedules = await read_all(cluster)
-    current = schedules.get(SCHEDULE_NAME)
-    if legacy.is_own or (current is None and legacy.revision > 1):
-        for found in schedules.values():
-            access = replace(legacy.access, location=found.spec.repository)
-            if not found.spec.suspend and legacy.is_covered_by(access, found.spec, cluster.clock.now()):
-                break
-        else:
-            name = legacy_schedule.schedule_name(cluster.node_name) if current else SCHEDULE_NAME
-            await publish(cluster, name, StoredSchedule(legacy.access, legacy.spec), schedules.get(name), {})
-            cluster.report(f"this node's backups to {legacy.access} continue as the schedule {name}, for all nodes")
-            return
-    elif current and (current.spec.repository, current.spec.credentialsRevision) == (
-        str(legacy.access),
-        legacy.revision,
-    ):
-        workers = [node["metadata"]["uid"] for node in (await cluster.nodes()).values() if not _is_control_plane(node)]
-        shared = " ".join(workers) if current.spec.shareStorageCredentials else ""
-        entry = StoredSchedule(legacy.access, current.spec)
-        await publish(cluster, SCHEDULE_NAME, entry, current, {api.SHARED_WITH_ANNOTATION: shared or None})
-        return
-    credentials.save(cluster.layout, credentials.INHERITED, credentials.inherited(legacy.access))

@@ -205,7 +205,6 @@ class ScheduleUpdate:
     async def _publish(self, planned: StoredSchedule, is_confirmed: bool, cluster: Cluster) -> None:
         annotations: dict[str, str | None] = {}
         if self.current and self.current.access != planned.access:
-            planned = replace(planned, spec=replace(planned.spec, shareStorageCredentials=False))
             annotations[SHARED_WITH_ANNOTATION] = None
             if self.has_password(planned) and self.current.access.password == planned.access.password:
                 annotations[WITHDRAW_ANNOTATION] = None

@@ -35,7 +35,6 @@ ASKED_FOR = {
     "SKIFF_TEST_BACKUP_MANIFESTS": "test_backup_manifests.py",
     "SKIFF_TEST_BACKUP_READERS": "test_backup_readers.py",
     "SKIFF_TEST_RESTORES": "test_restores.py",
-    "SKIFF_TEST_BACKUP_UPGRADE": "test_backup_upgrade.py",
     "SKIFF_TEST_BACKUP_COUNT": "test_backup_consistency.py",
     "SKIFF_TEST_CREDENTIALS": "test_credentials.py",
     "SKIFF_TEST_UNRELIABLE_STORAGE": "test_unreliable_storage.py",

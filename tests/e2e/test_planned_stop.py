@@ -1,7 +1,7 @@
-"""`make test SUITE=planned-stop`: counts failed requests while three control-plane nodes reboot and upgrade in turn.
+"""`make test SUITE=planned-stop`: counts failed requests while three control-plane nodes upgrade and reboot in turn.
 
-One cluster reboots at 78240e613, is upgraded, and reboots again. A reboot is `skiff down`, some seconds without a
-network, a new network namespace, and `skiff up`.
+The cluster begins at an earlier version. A reboot is `skiff down`, some seconds without a network, a
+new network namespace, and `skiff up`.
 """
 
 import json
@@ -90,23 +90,22 @@ class Site:
             print(f"== {title}")
 
     @contextmanager
-    def switched_off(self, host: Host, skiff: Path) -> Iterator[str]:
+    def switched_off(self, host: Host) -> Iterator[str]:
         """Stops a node and yields the command's output. Afterwards, starts it and waits for its pods."""
         lan = Lan(host.directory.parent.name, NET)
         containers = self.containers(host)
-        output = run(host, skiff, "down")
+        output = run(host, SKIFF, "down")
         lan.switch.disconnect(host)
         boot_at = time.monotonic() + POWER_OFF_SECONDS
         yield output
         time.sleep(max(0, boot_at - time.monotonic()))
         lan.add(host)
-        run(host, skiff, "up", "--no-kubeconfig")
-        # The earlier version leaves stopped pods Ready.
+        run(host, SKIFF, "up", "--no-kubeconfig")
         eventually(lambda: not containers & self.containers(host), "new containers", pause=1)
         self.wait_until_healthy()
 
     def reboot_and_check(self, host: Host) -> None:
-        with self.switched_off(host, SKIFF) as output:
+        with self.switched_off(host) as output:
             assert "warning" not in output
             node = self.get(f"node/{host.name}", without=host)
             assert find_condition(node, "Ready")["status"] != "True"
@@ -148,19 +147,17 @@ def site() -> Iterator[Site]:
 
 
 def test_reboots_and_an_upgrade_lose_at_most_a_twentieth_of_the_earlier_requests(site: Site) -> None:
-    with site.counting("reboots at 78240e613") as earlier:
-        for host in site.nodes:
-            with site.switched_off(host, EARLIER):
-                pass
     with site.counting("upgrade") as upgrade:
         for host in site.nodes:
             run(host, SKIFF, "upgrade")
             site.wait_until_healthy()
     with site.counting("reboots") as reboots:
         site.reboot_all_and_check()
-    for name in earlier:
-        failures = upgrade[name].failures + reboots[name].failures
-        assert len(failures) <= (len(earlier[name].failures) / 20 if name in COUNTED else 0), (name, failures)
+    for name, stream in upgrade.items():
+        # Before there was a handover, at least the requests to a node that was switched off failed.
+        earlier_failures = stream.per_second * POWER_OFF_SECONDS
+        failures = stream.failures + reboots[name].failures
+        assert len(failures) <= (earlier_failures / 20 if name in COUNTED else 0), (name, failures)
 
     outputs = [run(host, SKIFF, "down") for host in site.nodes]
     assert ["handed over" in output for output in outputs] == [True, True, False], "the last one has no quorum"

@@ -17,14 +17,17 @@ from pathlib import Path
 
 import pytest
 
+from skiff.node.config import oldest_version
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
+from tests.e2e import test_disaster_recovery as recovery
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, kubectls
 from tests.e2e.test_backup import APPLICATION, WITHOUT_HOOKS
 from tests.e2e.test_disaster_recovery import repository_flags, shell
 from tests.e2e.test_self_healing import ready_pods, web
-from tests.support.backup_commands import subcommand
-from tests.support.hosts.host import SKIFF
+from tests.support.earlier_versions import installed_skiff, unsupported_commit
+from tests.support.hosts.host import SKIFF, Host
+from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
 
 FROM = Path(os.environ.get("SKIFF_TEST_UPGRADE", ""))
@@ -137,9 +140,8 @@ def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore
     shell(earlier, "echo saved | tee /data/file")
     kubectl("annotate", "pod/app-0", *WITHOUT_HOOKS)
     flags = *repository_flags(earlier, repository), f"--state-dir={earlier.directory}"
-    command = FROM / ".venv/bin/skiff", "backup"
-    words = subcommand(earlier.run(*command, "--help").stdout, "schedule", "set")
-    output = earlier.run(*command, *words, *flags, "--every=6h", "--keep=3", timeout=300).stdout
+    command = FROM / ".venv/bin/skiff", "backup", "schedule", "set"
+    output = earlier.run(*command, *flags, "--every=6h", "--keep=3", timeout=300).stdout
     [snapshot] = re.findall(r"backup (\w+) is in", output)
     shell(earlier, "echo later | tee /data/file")
 
@@ -148,8 +150,80 @@ def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore
     assert (spec["repository"], spec["intervalSeconds"], spec["keep"]) == (str(repository), 6 * 3600, 3)
     # The earlier version's backup counts for the schedule, so the next one is only due in six hours.
     manifests = kubectl.json("get", "backupmanifests")["items"]
-    assert all(manifest["spec"]["id"].startswith(snapshot) for manifest in manifests)  # old versions wrote none
+    assert [manifest["spec"]["id"].startswith(snapshot) for manifest in manifests] == [True]
     earlier.skiff("backup", "schedule", "run", timeout=300)
     assert len(kubectl.json("get", "backupmanifests")["items"]) == len(manifests) + 1
     earlier.skiff("restore", "--pvc=default/data-app-0", f"--snapshot={snapshot}", "--overwrite-volumes")
     assert shell(earlier, "cat /data/file") == "saved"
+
+
+def run(host: Host, skiff: Path, *words: str) -> str:
+    print(f"{host.name}$ {skiff} {words[0]}", flush=True)
+    done = host.run(skiff, *words, timeout=900)
+    return done.stdout + done.stderr
+
+
+def rejection(host: Host) -> str:
+    """Returns the error of this version's `upgrade`, and checks that neither it nor `up` changes the node."""
+    layout = Layout.of(host.directory)
+
+    def state() -> object:
+        files = [*layout.state.glob("*.json"), *layout.pki.glob("*.crt"), *layout.kubeconfigs.glob("*.conf")]
+        changing = layout.clock_history, layout.alerts  # the running version writes these
+        contents = {path: path.read_bytes() for path in files if path not in changing}
+        processes = [(process.pid, process.argv) for process in status.processes(layout.status)]
+        return contents, processes, layout.supervisor_pid.read_text(), layout.upgrade_marker.exists()
+
+    before = state()
+    errors = [recovery.skiff(host, *words, code=1) for words in (["upgrade"], ["up", "--no-kubeconfig"])]
+    assert state() == before
+    for error in errors:
+        assert "nothing was changed" in error
+        assert f"commit {oldest_version.COMMIT}" in error
+    return errors[0]
+
+
+@pytest.mark.timeout(3600)
+def test_an_older_cluster_must_pass_through_the_oldest_version_and_keeps_its_backups() -> None:
+    older, oldest = installed_skiff(unsupported_commit()), installed_skiff(oldest_version.COMMIT)
+    with lan_hosts("10.89.62", "a", "w") as (a, w):
+        repository = a.directory.with_name("repository")
+        repository.with_name("password").write_text("main")
+        create_repository(repository, "main")
+        run(a, older, "up", "--no-kubeconfig", a.cgroup_flag)
+        join = re.findall(r"join --.*", run(a, older, "token", "create"))[0].split()
+        run(w, older, *join, "--no-kubeconfig", w.cgroup_flag)
+        recovery.deploy(a, w)
+        recovery.kubectl(a, "annotate", "-n", "w", "pod/app-0", *WITHOUT_HOOKS)
+        output = run(a, older, "backup", *repository_flags(a, repository), "--every=24h", "--keep=1")
+        without_manifest = dict(re.findall(r"node (\w): backup (\w+) is in", output))["w"]
+        run(w, older, "alerts", "check")
+        for host in (a, w):
+            assert "is too old" in rejection(host)
+
+        run(a, oldest, "upgrade")
+        error = rejection(a)
+        assert f"{oldest_version.COMMIT} on: w;" in error
+        assert "backup-repository.json" in error
+        run(w, oldest, "upgrade")
+        assert "on: w" not in rejection(a)
+        run(a, oldest, "backup", "schedule", "run")
+
+        def back_up_and_restore(skiff: Path, text: str) -> None:
+            shell(a, f"echo {text} | tee /data/file", "w")
+            run(a, skiff, "backup", "schedule", "run")
+            shell(a, "echo lost | tee /data/file", "w")
+            run(a, skiff, "restore", "--pvc=w/data-app-0", "--overwrite-volumes")
+            assert shell(a, "cat /data/file", "w") == text
+
+        run(a, SKIFF, "upgrade")
+        back_up_and_restore(SKIFF, "older-agent")
+        run(w, SKIFF, "upgrade")
+        run(a, SKIFF, "restore", "--pvc=w/data-app-0", f"--snapshot={without_manifest}", "--overwrite-volumes")
+        assert shell(a, "cat /data/file", "w") == "saved"
+        run(a, SKIFF, "backup", "delete", without_manifest, "--yes")
+
+        # As in the middle of an upgrade of several control-plane nodes.
+        run(a, oldest, "upgrade")
+        back_up_and_restore(oldest, "older-coordinator")
+        assert "warning" not in run(a, oldest, "backup", "schedule", "off")

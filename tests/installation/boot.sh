@@ -4,7 +4,7 @@
 # Nothing of this machine is changed. Tried on machines with cgroup v1 only.
 #   ONLY     some of the scenarios at the end of this file
 #   CGROUP   v1 or v2, the hierarchy that systemd gets
-#   EARLIER  for the scenarios `upgrade` and `repair`: a clone of commit 78240e613 with its .venv
+#   EARLIER  for the scenarios `upgrade` and `repair`: an earlier version, as earlier-version.sh sets it up
 #   SKIFF    the command to test, if not this clone's
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -182,6 +182,18 @@ expect_empty_sessions() {
   say "no process stays in a login session"
 }
 
+# As if the command that started the node had failed to move it.
+leave_containerd_in_session() {
+  inside tee /srv/leave.sh >/dev/null <<'END'
+session=$(grep -m 1 -o '/user.slice/.*scope' /proc/self/cgroup)
+for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
+  [ ! -d "$hierarchy$session" ] || pgrep -x containerd >"$hierarchy$session/cgroup.procs"
+done
+END
+  login sh -e /srv/leave.sh
+  [[ $(status) == *"session-"*"without SIGTERM"* ]] || fail "skiff status names the session"
+}
+
 shut_down() { # EXPECTED-EVENTS
   inside systemctl poweroff || true
   within 120 "the host is off" test ! -e "/proc/$pid"
@@ -283,7 +295,7 @@ scenario_upgrade() {
   login "$earlier/.venv/bin/skiff" up --no-kubeconfig --network-backend=wireguard
   start_pod
   login "$earlier/.venv/bin/skiff" install
-  [[ $(status) == *"session-"*"without SIGTERM"* ]] || fail "skiff status names the session"
+  leave_containerd_in_session
   inside systemctl --quiet disable skiff
   login "$skiff" upgrade
   within 60 "root is logged out" inside test ! -e /run/user/0
@@ -295,6 +307,7 @@ scenario_upgrade() {
 scenario_repair() {
   login "$earlier/.venv/bin/skiff" up --no-kubeconfig
   start_pod
+  leave_containerd_in_session
   login "$skiff" up --no-kubeconfig
   expect_empty_sessions
   shut_down "start preStop SIGTERM"

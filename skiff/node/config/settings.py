@@ -109,7 +109,7 @@ class Layout:
         self.maintenance_backups = self.auto_backups / "before-maintenance"
         #: The credentials of backups to repositories, and restic's caches.
         self.backup_credentials = state / "backup-credentials.json"
-        self.backup_repository = state / "backup-repository.json"  # the schedule of an earlier version
+        self.backup_repository = state / "backup-repository.json"  # see `oldest_version.unadopted_schedule`
         self.backup_cache = state / "backup-cache"
         #: The last attempt of each backup schedule, and the mounts that hold the backup files.
         self.backup_records = state / "backup-records"

@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.lazy_httpx import httpx
-from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.revocations import Revocation
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -35,23 +34,24 @@ async def check_versions(node: ClusterSettings, layout: Layout, clock: Clock) ->
         ):
             recorded = await node_versions.recorded_versions(client)
             nodes = (await agent.get("/api/v1/nodes")).get("items") or ()
+            finding = evaluate_versions(recorded, nodes)
+            old = []
+            if not finding.ok and node.role == "control-plane":  # a worker cannot read the others' reports
+                old = await node_versions.unsupported_nodes(client, nodes, node.node_name)
     except failures(KubeConfigError) as error:
         yield not_checked(SKEW, describe_error(error))
         return
-    yield evaluate_versions(recorded, nodes)
+    if old:
+        detail, hint = node_versions.describe_unsupported(old[:MAX_NAMES])
+        finding = replace(finding, detail=f"{detail}; {finding.detail}", hint=hint)
+    yield finding
 
 
 def evaluate_versions(control_plane: Mapping[str, str], nodes: Sequence[Obj]) -> Finding:
     """Compares the source hashes that control-plane nodes have recorded, and that skiff's kubelets report."""
-    versions = {}
-    for node in nodes:
-        reported = ((node.get("status") or {}).get("nodeInfo") or {}).get("kubeletVersion") or ""
-        _, is_skiff, build = reported.partition("+skiff")
-        if is_skiff:
-            versions[node["metadata"]["name"]] = escape_control_chars(build[1:13]) or "an earlier version"
     names_by_version: dict[str, list[str]] = {}
-    for name, version in sorted({**versions, **control_plane}.items()):
-        names_by_version.setdefault(version, []).append(name)
+    for name, version in sorted(node_versions.by_node(control_plane, nodes).items()):
+        names_by_version.setdefault(version or "an earlier version", []).append(name)
     if len(names_by_version) < 2:
         return Finding(SKEW, True, "none")
     detail = "; ".join(

@@ -1,4 +1,4 @@
-"""`python -m skiff.node.host.dependency_check STATE_DIR`: fails if this version lacks a program to run that node.
+"""`python -m skiff.node.host.dependency_check STATE_DIR`: fails if this version cannot take over that node.
 
 deploy/package/setup runs it before the version is installed, so it changes nothing.
 """
@@ -7,13 +7,17 @@ import sys
 from pathlib import Path
 
 from skiff.errors import CommandError
-from skiff.node.config import settings
+from skiff.node.config import oldest_version, settings
 from skiff.node.host import preflight
 
 
 def main() -> None:
+    layout = settings.Layout.of(Path(sys.argv[1]))
     try:
-        preflight.require_tools(settings.require(settings.Layout.of(Path(sys.argv[1]))).pods)
+        oldest_version.check(layout)
+        if unadopted := oldest_version.unadopted_schedule(layout):
+            raise CommandError("; ".join(unadopted))
+        preflight.require_tools(settings.require(layout).pods)
     except CommandError as error:
         sys.exit(str(error))
 

@@ -5,17 +5,22 @@ Versions are compared by their sources: a clone may have changed without a new n
 
 import os
 import sys
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.lazy_httpx import httpx
+from component_base.logs import escape_control_chars
 from component_base.source_version import source_files, source_hash
+from contracts import problems
 from contracts.pod_network import PEER_PREFIX
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.node.addons.bootstrap_objects import patch_if_changed
+from skiff.node.config import oldest_version
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.supervisor import status
 
@@ -77,3 +82,44 @@ async def recorded_versions(client: RestClient) -> dict[str, str]:
     """Returns the version of each control-plane node."""
     data: dict[str, str] = (await client.get(PATH)).get("data") or {}
     return {key.removeprefix(PREFIX): value for key, value in data.items() if key.startswith(PREFIX)}
+
+
+def by_node(control_plane: Mapping[str, str], nodes: Sequence[Obj]) -> dict[str, str]:
+    """Adds the source hashes that skiff's kubelets report to the `recorded_versions`. Very old ones report ""."""
+    versions = {}
+    for node in nodes:
+        reported = ((node.get("status") or {}).get("nodeInfo") or {}).get("kubeletVersion") or ""
+        _, is_skiff, build = reported.partition("+skiff")
+        if is_skiff:
+            versions[node["metadata"]["name"]] = escape_control_chars(build[1:13])
+    return {**versions, **control_plane}
+
+
+async def unsupported_nodes(client: RestClient, nodes: Sequence[Obj], own_name: str) -> list[str]:
+    """Returns the other nodes that may be older than `oldest_version.COMMIT`, also those that are switched off.
+
+    A node of an unknown version shows its age by its last health report. Needs a control-plane node's credentials.
+    Raises StatusError, TransportError.
+    """
+    versions = by_node(await recorded_versions(client), nodes)
+    own_version = versions.pop(own_name, None)  # its settings have passed `oldest_version.check`
+    unsupported = []
+    for name, version in sorted(versions.items()):
+        if version in (oldest_version.SOURCE_HASH, source_hash()):
+            continue
+        path = f"/api/v1/namespaces/{problems.REPORT_NAMESPACE}/configmaps/{problems.REPORT_PREFIX}{name}"
+        report = problems.decode(await client.find(path), problems.NodeReport)
+        if report is None and version == own_version:
+            continue  # it has just joined
+        if report is None or not report.perObject:
+            unsupported.append(name)
+    return unsupported
+
+
+def describe_unsupported(names: Sequence[str]) -> tuple[str, str]:
+    """Returns the problem and its remedy for the result of `unsupported_nodes`."""
+    return (
+        f"these nodes have not reported a version from commit {oldest_version.COMMIT} on: {', '.join(names)}",
+        f"upgrade them to that commit ({oldest_version.MANUAL}), or remove lost ones with `skiff node remove`. "
+        "A node that has just been upgraded reports within a few minutes",
+    )

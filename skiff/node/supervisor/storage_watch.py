@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 2.0, 15.0
 #: Each takes three processes. Other operations are rare and urgent, and never wait.
 MAX_REPLICATIONS = 3
-#: How long a node without the current credentials leaves a backup to the others. Earlier versions wait longer.
+#: How long a node without the current credentials leaves a backup to the others.
 NO_CREDENTIALS_SECONDS = 12.0
 #: The module that runs the operations of each collection.
 COORDINATORS = {

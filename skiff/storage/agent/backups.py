@@ -11,7 +11,6 @@ from typing import Annotated
 import msgspec
 from msgspec.structs import replace
 
-from component_base.clock import SystemClock
 from component_base.durability import rename
 from component_base.rpc import RpcError
 from contracts.storage_operations import HostPath, ScheduleSpec
@@ -21,19 +20,17 @@ from skiff.backup import (
     host_path_restore,
     host_paths,
     images,
-    legacy_schedule,
     storage_variables,
     worker_passwords,
 )
 from skiff.backup.catalog import IMAGES, NodeBackup
 from skiff.backup.credentials import StoredSchedule
-from skiff.backup.legacy_schedule import LegacySchedule
 from skiff.backup.node_backup import BackupRun, PartRequest
-from skiff.backup.repository import cache_directory, cluster_id_of
+from skiff.backup.repository import cache_directory
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.schedules import backup_lock
 from skiff.errors import CommandError
-from skiff.node.config import node_state, settings
+from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.storage.agent import relay_server
 from skiff.storage.agent.connection import printable
@@ -48,9 +45,9 @@ _Messages = Annotated[list[str], msgspec.Meta(max_length=MAX_MESSAGES)]
 class Identity(msgspec.Struct, frozen=True):
     #: See `control_plane_proof`; empty on a worker.
     proof: bytes
-    #: Whether it has a `LegacySchedule` that is not the cluster's.
+    #: Always False. Coordinators of `oldest_version.COMMIT` require the field.
     has_own_schedule: bool
-    #: False if it has only the methods for a `LegacySchedule`.
+    #: False on a node that is older than that commit.
     has_relay: bool = False
 
 
@@ -72,9 +69,9 @@ class NodeBackups:
     @rpc("NodeBackups.identify", timeout=SHORT_CALL_SECONDS)
     def identify(self, challenge: bytes) -> Identity:
         layout = self._session.layout
-        config, stored = settings.require(layout), legacy_schedule.load(layout)
+        config = settings.require(layout)
         proof = b"" if config.role == "worker" else control_plane_proof(layout, config.node_name, challenge)
-        return Identity(proof, stored is not None and stored.is_own, has_relay=True)
+        return Identity(proof, has_own_schedule=False, has_relay=True)
 
     @rpc("NodeBackups.write_part", timeout=None, limit=PART_RESULT)
     def write_part(self, access: RepositoryAccess, is_relayed: bool, request: PartRequest) -> Outcome:
@@ -145,36 +142,12 @@ class NodeBackups:
 
     @rpc("NodeBackups.retire_legacy_schedule", timeout=SHORT_CALL_SECONDS)
     def retire_legacy_schedule(self, access: RepositoryAccess, spec: ScheduleSpec) -> bool:
-        """After a backup to `access`, removes credentials that are no longer needed. Returns whether there were any."""
-        stored = legacy_schedule.load(self._session.layout)
-        if stored is None or (stored.is_own and not stored.is_covered_by(access, spec, SystemClock().now())):
-            return False
-        legacy_schedule.remove(self._session.layout)
-        return True
-
-    @rpc("NodeBackups.configure", timeout=SHORT_CALL_SECONDS)
-    def configure_legacy(self, schedule: LegacySchedule | None) -> None:
-        """Stores this node's credentials, while it or the coordinator has no relay."""
-        layout = self._session.layout
-        config, stored = settings.require(layout), legacy_schedule.load(layout)
-        if schedule is not None and (stored is None or not stored.is_own):
-            worker_passwords.check_owner(schedule.access.password, config.role, config.node_name)
-            legacy_schedule.save(layout, schedule)
-
-    @rpc("NodeBackups.back_up", timeout=None, limit=PART_RESULT)
-    def back_up_legacy(self, good_times: dict[str, float]) -> Outcome:
-        """Backs up this node with its stored credentials. Only earlier versions rotate backups, by `good_times`."""
-        layout = self._session.layout
-        if (stored := legacy_schedule.load(layout)) is None:
-            raise CommandError("it has no credentials for the repository")
-        request = PartRequest(cluster_id_of(layout), node_state.load(layout).incarnation)
-        return self.write_part(stored.access, False, request)
+        """Does nothing. A coordinator of `oldest_version.COMMIT` fails each scheduled backup without this method."""
+        return False
 
     @rpc("NodeBackups.unschedule", timeout=SHORT_CALL_SECONDS)
     def unschedule_legacy(self) -> None:
-        """Removes the credentials that came with the cluster's schedule."""
-        if (stored := legacy_schedule.load(self._session.layout)) and not stored.is_own:
-            legacy_schedule.remove(self._session.layout)
+        """Does nothing. `skiff backup schedule off` of `oldest_version.COMMIT` calls it on every node."""
 
 
 def _bounded(messages: list[str]) -> list[str]:

@@ -15,7 +15,7 @@ from component_base.durability import make_directories
 from component_base.source_version import source_hash
 from contracts.maintenance import MaintenanceType
 from skiff.errors import CommandError
-from skiff.node.config import settings
+from skiff.node.config import oldest_version, settings
 from skiff.node.host import installed_versions, package_files, reboot, systemd
 from skiff.node.membership import node_versions
 from skiff.node.supervisor import launch
@@ -110,6 +110,8 @@ class NodeMaintenance:
             return "not all of its components are ready; see `skiff status` there"
         if rotation_record.local_state(layout).unfinished:
             return "it is in the middle of a key rotation; finish that first"
+        if maintenance_type == "Upgrade" and (unadopted := oldest_version.unadopted_schedule(layout)):
+            return "; ".join(unadopted)
         try:
             if maintenance_type == "Reboot":
                 reboot.check_starts_at_boot(layout)

@@ -1,7 +1,7 @@
 """The source of a transfer. It knows which files the other node has, and sends the rest in rounds.
 
 rsync would trust size and mtime. The choice is made here instead, by `skiff.backup.capture.scan`.
-rsync serves restores, nodes of earlier versions and volumes that are too large to list; `DeltaSender` all others.
+rsync serves restores and volumes that are too large to list; `DeltaSender` all others.
 """
 
 import os

@@ -101,7 +101,7 @@ def _manifest_snapshots(site: Site) -> dict[str, str]:
 def retention(site: Site) -> str:
     record_backups(site)
     found = set(_manifest_snapshots(site))
-    expected = {backup.id for backup in site.state.backups if not backup.is_legacy}
+    expected = {backup.id for backup in site.state.backups}
     assert found == expected, f"missing backups: {expected - found}; not expired: {found - expected}"
     return f"{len(site.state.backups)} backups remain, {len(site.state.expired)} expired"
 
@@ -112,7 +112,7 @@ def repository(site: Site) -> str:
     assert site.state.expired
     listed = re.findall(r"(?m)^[0-9a-f]{8}", skiff(site.server, "backup", "list"))
     assert sorted(listed) == sorted(backup.id[:8] for backup in site.state.backups), site.state.backups
-    expected = set(site.state.legacy_snapshots)
+    expected = set[str]()
     for snapshot in _manifest_snapshots(site).values():
         manifest = json.loads(_restic(site, "dump", snapshot, "manifest.json"))
         parts = [*manifest["nodes"], *manifest["volumes"]]

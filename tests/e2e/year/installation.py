@@ -1,4 +1,4 @@
-"""The steps before the first month: an installation of 78240e613 with its applications, and the upgrade."""
+"""The steps before the first month: the oldest supported version with its applications, and the upgrade."""
 
 import re
 import subprocess
@@ -8,7 +8,6 @@ from skiff.node.config import oldest_version
 from tests.e2e.test_disaster_recovery import TOOLS, join, skiff
 from tests.e2e.year import applications, checks
 from tests.e2e.year.applications import ON_WORKER, PROJECT, RECIPES, WIKI
-from tests.e2e.year.retention_model import Backup
 from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, Site
 from tests.support.hosts.build_cache import ROOT
 from tests.support.hosts.packages import VERSION, derive_package
@@ -74,17 +73,9 @@ def schedule_backups(site: Site) -> str:
     create_worker_repository(site)
     site.server.write(PASSWORD_FILE, PASSWORD, "0600")
     policy = "--every=24h", f"--keep={state.keep}", f"--keep-monthly={state.keep_monthly}"
-    skiff(site.server, "backup", *site.repository_flags, *policy)
-    # That version has one backup for each node, and leaves out bind mounts. An earlier attempt may have made some.
-    names = {"server": [WIKI.name], "worker": [application.name for application in ON_WORKER]}
-    state.legacy_snapshots = sorted(checks.data_snapshots(site))
-    state.backups = [
-        Backup(node["snapshot"], checks.created(run), site.now(), names[node["name"]], is_legacy=True)
-        for run in checks.record_backups(site)
-        for node in run["status"].get("nodes", ())
-        if node.get("snapshot") and any(full.startswith(node["snapshot"]) for full in state.legacy_snapshots)
-    ]
-    assert len(state.backups) >= len(names), state.backups
+    skiff(site.server, "backup", "schedule", "set", *site.repository_flags, *policy, f"--include-path={PROJECT}/data")
+    skiff(site.server, "backup", "create")  # it never expires, so a later month can restore from it
+    checks.retention(site)
     return f"both nodes are backed up, with {' '.join(policy)}"
 
 
@@ -118,12 +109,3 @@ def upgrade_in_use(site: Site) -> str:
         result = upgrade(site)
     site.on_each(lambda node: skiff(node, "up", TRUST_THE_CLOCK))
     return f"{result}; {checks.everything(site)}"
-
-
-def configure(site: Site) -> str:
-    """Does what docs/security-advisories.md and docs/backup-contents.md say about a bind mount."""
-    pinned = '{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"server"}}}}}'
-    site.kubectl("patch", "deployment", "-n", RECIPES.name, "app", "-p", pinned)
-    skiff(site.server, "backup", "schedule", "set", f"--include-path={PROJECT}/data")
-    skiff(site.server, "backup", "schedule", "run")
-    return checks.retention(site)

@@ -16,8 +16,6 @@ class Backup:
     #: The same for a scheduled backup and its repetitions for late nodes. None if it never expires.
     cycle: int | None = None
     is_complete: bool = True
-    #: Whether 78240e613 has written it.
-    is_legacy: bool = False
 
 
 def retained(backups: Sequence[Backup], keep: int, keep_monthly: int) -> list[Backup]:

@@ -53,7 +53,7 @@ class State(msgspec.Struct):
     offset: int = 0
     #: Those that are switched on, the control-plane node first.
     hosts: list[str] = []
-    #: That of the newest package, and a digest of its sources. Revision 1 is 78240e613.
+    #: That of the newest package, and a digest of its sources. Revision 1 is the oldest supported version.
     revision: int = 1
     sources: str = ""
     #: The digest of the sources that the nodes were last upgraded to.
@@ -67,8 +67,6 @@ class State(msgspec.Struct):
     #: By the model: the backups that remain, oldest first, and the IDs of the others.
     backups: list[Backup] = []
     expired: list[str] = []
-    #: The restic snapshots that 78240e613 has written.
-    legacy_snapshots: list[str] = []
     #: When each certificate of the installation expires, by host and file or port.
     certificates: dict[str, float] = {}
     #: The backup that the next rollback goes to.

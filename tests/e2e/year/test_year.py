@@ -1,4 +1,4 @@
-"""`make test SUITE=year`: a cluster is upgraded from 78240e613, ages by twelve months, and is recovered on a new host.
+"""`make test SUITE=year`: a cluster is upgraded, ages by twelve months, and is recovered on a new host.
 
 SKIFF_TEST_YEAR names the directory with the disks, the repository, the ledger and the finished steps. After a failure
 or an interruption, the next run continues with the unfinished step. A complete year removes the directory.
@@ -28,7 +28,6 @@ INSTALLATION: dict[str, Step] = {
     "deploy SQLite, PostgreSQL and photos": installation.deploy_on_worker,
     "schedule backups": installation.schedule_backups,
     "upgrade": installation.upgrade_in_use,
-    "include the bind mount": installation.configure,
 }
 DRAIN: dict[str, Step] = {
     "drain the worker": events.drain,

@@ -43,9 +43,8 @@ class Site(SystemClock):
         self.cluster = cluster
         self.inbox = inbox
         self.full = ""
-        #: More findings by node, and the nodes that report as an earlier version does.
+        #: More findings by node.
         self.findings: dict[str, list[Finding]] = {}
-        self.outdated = ""
         self.layouts = {name: Layout.of(directory / name) for name in "abc"}
         for name, layout in self.layouts.items():
             layout.kubeconfigs.mkdir(parents=True)
@@ -64,11 +63,8 @@ class Site(SystemClock):
     def check(self, node: ClusterSettings, *_: object, **__: object) -> tuple[NodeReport, list[Problem]]:
         findings = [Finding("disk", node.node_name not in self.full, "full", "free it", check="disks")]
         findings += self.findings.get(node.node_name, ())
-        is_current = node.node_name not in self.outdated
-        if not is_current:
-            findings = [replace(finding, reason="", owner=None) for finding in findings]
         problems = aggregation.merge(aggregation.from_findings(findings, node.node_name, self.time))
-        return NodeReport(checkedAt=self.time, perObject=is_current, problems=problems), []
+        return NodeReport(checkedAt=self.time, perObject=True, problems=problems), []
 
     def command(self, *words: str, code: int = 0) -> str:
         result = CliRunner().invoke(root, ["alerts", *words, f"--state-dir={self.layouts['a'].state}"])
@@ -242,21 +238,6 @@ def full_volume(namespace: str, name: str) -> Finding:
         owner=ObjectReference(PVC, name, namespace),
         check="pool",
     )
-
-
-@pytest.mark.long
-def test_an_upgrade_neither_resolves_nor_repeats_an_alert(site: Site) -> None:
-    group = "node/b/sized-volumes-in-shop"
-    site.findings = {"b": [full_volume("shop", "db"), full_volume("shop", "db2")]}
-    site.outdated = "abc"
-    assert site.run(4, "b") == ["Problem: sized volumes in shop on node b"]
-    for site.outdated in ("c", "", "b", ""):  # b is rolled back once
-        assert site.run(1, "cb") + site.run(1, "b") == []
-        listed = json.loads(site.command("list", "-o", "json"))["problems"]
-        ids = [item["id"] for item in listed if item["check"] == "pool" and item["firing"]]
-        assert ids == ([group] if site.outdated else [f"{group}/shop/db", f"{group}/shop/db2"])
-    site.findings = {}
-    assert site.run(2, "b") == ["Resolved: sized volumes in shop on node b"]
 
 
 def test_a_tenant_gets_the_problems_of_its_own_objects(

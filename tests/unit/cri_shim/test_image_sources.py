@@ -8,17 +8,14 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from apimachinery import errors
-from component_base.rpc import Code, RpcError
+from component_base.rpc import RpcError
 from cri_shim.image_service import SOURCE_GRACE_NS, ImageService
 from cri_shim.images import peer_images
 from cri_shim.images.image_catalog import LOADED_LABEL, ImageInfo
 from cri_shim.images.image_load import ImageLoader
-from cri_shim.images.peer_images import _has_no_image
 from cri_shim.images.registry_types import UncheckedSource
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from kubelet.cri.client import CriError
 from skiff_pb.cri import runtime_pb2 as cri
 
 NAME = "skiff.local/app:latest"
@@ -70,11 +67,6 @@ async def test_a_lost_node_delays_no_pod() -> None:
 async def test_without_a_copy_the_error_names_the_node() -> None:
     with pytest.raises(RpcError, match="node lost"):
         await Worker([DOWN], has_copy=False).pull()
-
-
-@pytest.mark.parametrize(("code", "is_absent"), [(Code.NOT_FOUND, True), (Code.UNAVAILABLE, False)])
-def test_the_responses_of_earlier_kubelets(code: Code, is_absent: bool) -> None:
-    assert _has_no_image(errors.from_body(500, str(CriError(code, "text")))) == is_absent
 
 
 async def test_a_first_build_is_newer_than_another_nodes_from_the_future(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ from contracts.problems import (
     Severity,
     current_problems,
 )
-from skiff.alerts import aggregation, causes, messages, mixed_versions, store, tracking
+from skiff.alerts import aggregation, causes, messages, store, tracking
 from skiff.node.host.preflight import Finding
 
 
@@ -129,7 +129,6 @@ def test_a_failed_cluster_backup_is_one_message() -> None:
     failed = replace(problem("cluster backups", node=""), reason="BackupFailed", objects=(nas,))
     for problems, count in (([missing, failed], 1), ([missing], 1), ([replace(missing, objects=(usb,)), failed], 2)):
         assert Timeline().run(9, *causes.attribute_to_objects(problems)) == ["Problem"] * count
-    assert Timeline().run(9, *mixed_versions.attribute_backups([replace(missing, reason=""), failed])) == ["Problem"]
 
 
 def test_a_worker_speaks_only_for_itself() -> None:

@@ -315,14 +315,6 @@ def running(node: Layout, monkeypatch: pytest.MonkeyPatch) -> Mock:
     return calls
 
 
-def test_the_old_names_of_volumes_commands_work_and_warn(node: Layout, tmp_path: Path) -> None:
-    assert "is now `skiff volumes set-directory`" in skiff(node, "volumes", "move", tmp_path / "disk", "--yes").stderr
-    old, new = skiff(node, "volumes", "list"), skiff(node, "volumes", "local")
-    assert str(tmp_path / "disk/pvc-1") in old.stdout
-    assert (old.stdout, new.stderr) == (new.stdout, "")
-    assert "is now `skiff volumes local`" in old.stderr
-
-
 def test_a_tree_too_deep_to_copy_does_not_stop_the_node(node: Layout, tmp_path: Path, running: Mock) -> None:
     os.close(safe_paths.open_beneath(node.default_volumes / "pvc-1", ["d" * 199] * 21, 0o700))
     assert safe_paths.longest_path(node.default_volumes / "pvc-1") == 4200

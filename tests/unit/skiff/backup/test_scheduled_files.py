@@ -1,6 +1,5 @@
 """Scheduled backup files go only where and when they should, and `skiff status` knows when they do not."""
 
-import os
 import shutil
 import time
 from pathlib import Path
@@ -8,17 +7,14 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from click.testing import CliRunner
 
 from component_base import mount_table
-from skiff.__main__ import root
 from skiff.backup import archive, attempts, datastore, inventory, schedules, suspension
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
 from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ClusterSettings, Layout, Role
 from skiff.node.host import storage_checks
-from skiff.node.supervisor import launch
 from tests.unit.skiff.backup.test_restore import skiff
 
 SUMMARY = archive.BackupSummary(cluster_id="ours")
@@ -186,30 +182,6 @@ def test_no_word_is_taken_for_a_file(host: Host, word: str, tmp_path: Path, monk
     monkeypatch.chdir(tmp_path)
     host.backup(word, code={"list": 0, "verify": 1, "show": 1}.get(word, 2))
     assert not Path(word).exists()
-
-
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("/b/monday.tar", "create /b/monday.tar"),
-        ("--now", "create"),
-        ("--repository rest:https://user:secret@nas", "create --repository=rest:https://nas"),
-        ("--list", "list --files"),
-        ("--list --repository /nas", "list --repository=/nas"),
-        ("--verify /scratch --snapshot 0a", "verify 0a --scratch-dir=/scratch"),
-        ("--every 6h --keep 28 /b", "schedule files /b --every=6h --keep=28"),
-        ("--repository /nas --every 12h --this-node", "schedule set --repository=/nas --every=12h"),
-        ("--repository /nas --every never", "schedule off"),
-    ],
-)
-def test_an_old_form_names_the_new_command(host: Host, old: str, new: str) -> None:
-    assert f"`skiff backup {new} --state-dir=" in host.backup(*old.split(), code=2)
-
-
-def test_the_supervisor_of_an_earlier_version_still_gets_its_file(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(launch, "supervisor_pid", lambda _: os.getppid())
-    assert CliRunner().invoke(root, ["backup", "--scheduled", f"--state-dir={host.layout.state}"]).exit_code == 0
-    assert any(host.layout.auto_backups.iterdir())
 
 
 def test_a_lower_count_needs_confirmation_while_the_files_are_out_of_sight(host: Host) -> None:

@@ -8,11 +8,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
-from contracts.storage_operations import HostPath
+from contracts.storage_operations import SHARED_WITH_ANNOTATION, HostPath
 from skiff.backup import catalog, copy_choice, credentials
 from skiff.backup.capture.scan import CaptureError
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess
+from skiff.node.config import oldest_version
 from skiff.storage import protocol, schedule
 from skiff.storage.agent import file_list
 from skiff.storage.agent.backups import Identity, NodeBackups, Outcome, control_plane_proof
@@ -49,6 +50,15 @@ def test_only_a_node_with_the_ca_key_gets_credentials(
     assert (site.back_up() == []) == (has_relay and not proof)
     assert credentials.repositories(peer) == {str(MAIN): MAIN}
     asyncio.run(schedule.distribute(site.cluster, "default"))
+    assert b"-marker" not in site.received["w"]
+
+
+def test_a_worker_that_claims_an_old_version_gets_nothing_even_if_it_once_had_credentials(site: FakeNode) -> None:
+    site.schedule["metadata"]["annotations"] = {SHARED_WITH_ANNOTATION: site.api.objects["nodes"][1]["metadata"]["uid"]}
+    site.overrides["w", NodeBackups.identify] = AsyncMock(return_value=Identity(b"", False))
+    site.back_up()
+    assert f"older than commit {oldest_version.COMMIT}" in site.backups[-1].node("w").missing
+    assert site.backups[-1].node("a").snapshot
     assert b"-marker" not in site.received["w"]
 
 

@@ -62,17 +62,14 @@ async def test_only_a_command_ends_a_hold(fake: FakeCluster) -> None:
     assert fake.run_pods() == ["a", "a"]
 
 
-async def test_an_earlier_controller_manager_still_moves_volumes(fake: FakeCluster) -> None:
+async def test_an_automatic_transfer_needs_its_preconditions_too(fake: FakeCluster) -> None:
     fake.objects["/api/v1/nodes/a"]["spec"]["unschedulable"] = True
     spec = TransferSpec("Migrate", tuple(map(TransferVolume, NAMES)), source="a")
     restore = TransferSpec("Restore", (TransferVolume("pvc-1", snapshot="1"),), source="a")
-    for other in (restore, replace(spec, source="")):
+    for request in (spec, restore, replace(spec, source="")):
         with pytest.raises(CommandError, match="lacks the uid"):
-            await fake.apply(other, labels=AUTOMATIC)
-    await fake.apply(spec, labels=AUTOMATIC)
-    with pytest.raises(CommandError, match="not on node a any more"):
-        await fake.apply(spec, labels=AUTOMATIC)
-    assert fake.run_pods() == ["b", "b"]
+            await fake.apply(request, labels=AUTOMATIC)
+    assert fake.run_pods() == ["a", "a"]
 
 
 async def test_a_command_works_with_a_crd_that_prunes_the_preconditions(

@@ -15,12 +15,8 @@ from skiff.storage.agent.file_list import ListedFile
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.agent_client import Agent, UnknownMethodError
 
-#: Only the control plane verifies. Earlier versions have defaults for these fields.
-RETIRED = (
-    "NodeBackups.verify ",
-    "NodeBackups.back_up result.backup.interval ",
-    *(f"NodeBackups.configure 0.{field} " for field in ("last", "is_chosen", "problems[]")),
-)
+#: Coordinators of the oldest supported version call these only for nodes that keep it from being upgraded, or never.
+RETIRED = ("NodeBackups.verify ", "NodeBackups.back_up ", "NodeBackups.configure ")
 
 
 def describe_type(path: str, info: Any) -> Iterator[str]:
@@ -66,3 +62,9 @@ async def test_a_renamed_method_keeps_its_wire_name(monkeypatch: pytest.MonkeyPa
         await Agent("b", stream, print).call(function, {})
     sent = msgspec.msgpack.decode(stream.write.call_args.args[0][4:])
     assert sent == {"type": "Call", "method": "NodeVolumes.reserve", "arguments": [{}]}
+
+
+def test_the_oldest_version_gets_the_responses_on_which_its_backups_depend() -> None:
+    methods = agent_main.bind_methods(Mock())
+    assert methods["NodeBackups.retire_legacy_schedule"](Mock(), Mock()) is False
+    assert methods["NodeBackups.unschedule"]() is None

@@ -1,0 +1,103 @@
+"""Finds what would need code that only `oldest_version.COMMIT` has, so that an upgrade can stop before any change.
+
+That a node runs that commit proves little: it works with older nodes, and migrates some of their state only later.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+
+import msgspec
+
+from apimachinery import Obj
+from contracts import storage_operations
+from contracts.storage_operations import SHARED_WITH_ANNOTATION, ClusterBackupSchedule
+from diagnostics.client import resource_path
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
+from kubeclient.rest import RestClient
+from skiff.compose.documents import PROJECT_LABEL, SERVICE_LABEL, WORKLOADS
+from skiff.compose.objects import is_running, name_of
+from skiff.compose.storage import IMAGE_VOLUMES_ANNOTATION
+from skiff.errors import CommandError
+from skiff.node.config import oldest_version
+from skiff.node.config.oldest_version import COMMIT
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.report import describe_error
+from skiff.node.membership import node_versions
+from skiff.storage import schedule
+
+API_TIMEOUT_SECONDS = 30.0
+
+
+def check(node: ClusterSettings, layout: Layout, warn: Callable[[str], None] | None = None) -> None:
+    """Raises CommandError, with all remedies, unless this version can take over a running node. Changes nothing.
+
+    Only control-plane nodes check the cluster, since workers are upgraded after them. If the API does not respond, that
+    is an error too, unless the caller repairs the node and passes `warn`.
+    """
+    obstacles = []
+    if unadopted := oldest_version.unadopted_schedule(layout):
+        obstacles.append("; ".join(unadopted))
+    if node.role == "control-plane":
+        try:
+            obstacles += asyncio.run(_read_cluster(node, layout))
+        except failures(KubeConfigError) as error:
+            problem = f"cannot check the cluster for versions before commit {COMMIT}: {describe_error(error)}"
+            if warn:
+                warn(f"warning: {problem}")
+            else:
+                obstacles.append(f"{problem}; see `skiff status`. `skiff up` starts this version without that check")
+    if obstacles:
+        raise CommandError("\n  ".join(["this version cannot take over yet; nothing was changed:", *obstacles]))
+
+
+async def _read_cluster(node: ClusterSettings, layout: Layout) -> list[str]:
+    config = KubeConfig.load(layout.super_admin_kubeconfig)
+    async with asyncio.timeout(API_TIMEOUT_SECONDS), RestClient(config, "skiff") as client:
+        return await cluster_obstacles(client, node.node_name)
+
+
+async def cluster_obstacles(client: RestClient, own_name: str) -> list[str]:
+    """Returns a message with a remedy for each obstacle in the API. Raises StatusError, TransportError."""
+    nodes = (await client.get("/api/v1/nodes")).get("items") or []
+    obstacles = []
+    if old := await node_versions.unsupported_nodes(client, nodes, own_name):
+        obstacles.append("; ".join(node_versions.describe_unsupported(old)))
+    # The CRD is missing while the API alone runs, as during `skiff import`.
+    schedules = (await client.find(storage_operations.SCHEDULES) or {}).get("items") or []
+    obstacles += _workers_with_credentials(msgspec.convert(schedules, list[ClusterBackupSchedule]), nodes)
+    for namespace in await _compose_objects(client, "Namespace"):
+        if services := await _old_compose_services(client, name_of(namespace)):
+            obstacles.append(
+                f"in the Compose project {name_of(namespace)}, containers of an earlier version may have the only copy "
+                f"of their images' volumes: {', '.join(services)}; run `skiff compose up` of commit {COMMIT} in its "
+                "directory, which copies them to PVCs"
+            )
+    return obstacles
+
+
+def _workers_with_credentials(schedules: Sequence[ClusterBackupSchedule], nodes: Sequence[Obj]) -> Iterator[str]:
+    """Yields an obstacle for each active schedule whose workers still write to the storage themselves."""
+    for planned in schedules:
+        shared = schedule.listed(planned, SHARED_WITH_ANNOTATION)
+        workers = [name_of(node) for node in nodes if node["metadata"]["uid"] in shared]
+        if workers and not planned.spec.suspend:
+            yield (
+                f"these workers still use the storage credentials of the backup schedule {planned.metadata.name}: "
+                f"{', '.join(workers)}; run `skiff backup schedule run` of commit {COMMIT}, and fix what it reports"
+            )
+
+
+async def _compose_objects(client: RestClient, kind: str, namespace: str = "") -> list[Obj]:
+    return (await client.get(resource_path(kind, namespace), {"labelSelector": PROJECT_LABEL})).get("items") or []
+
+
+async def _old_compose_services(client: RestClient, namespace: str) -> list[str]:
+    """Returns a project's services with a running container that was started without regard to its image's VOLUMEs."""
+    services = {name_of(workload) for kind in WORKLOADS for workload in await _compose_objects(client, kind, namespace)}
+    pods = (await client.get(resource_path("Pod", namespace), {"labelSelector": SERVICE_LABEL})).get("items") or []
+    old = set()
+    for pod in filter(is_running, pods):
+        if IMAGE_VOLUMES_ANNOTATION not in pod["metadata"].get("annotations", {}):
+            old.add(pod["metadata"]["labels"][SERVICE_LABEL])
+    return sorted(old & services)

@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [long, wheel-cluster, backup, backup-consistency, cluster-backups, restores, worker-limits, rollback-failover, held-volumes, backup-password, backup-manifests, backup-readers, backup-upgrade, volume-transfers, maintenance, sized-volumes, credentials, upgrade, planned-stop, health, problems, idle-disks, history, alerts, hardened, boot, networks, addons, switch, acme-dns, import, registries, streams, unreliable-storage, cephfs, autoscaling, why, why-trial, rootless, dashboard, dashboard-restores, lessons, tutorial, runbooks, kubectls, docker, docker-reference, docker-reference-package, lab, container-cluster, first-pod, package, fresh, vm, guests, year, fuzz, mutation, hostile, odd, backup-model, sim-long, chaos, chaos-node, chaos-lifecycle, chaos-lab] # generated: weekly
+        suite: [long, wheel-cluster, backup, backup-consistency, cluster-backups, restores, worker-limits, rollback-failover, held-volumes, backup-password, backup-manifests, backup-readers, volume-transfers, maintenance, sized-volumes, credentials, upgrade, planned-stop, health, problems, idle-disks, history, alerts, hardened, boot, networks, addons, switch, acme-dns, import, registries, streams, unreliable-storage, cephfs, autoscaling, why, why-trial, rootless, dashboard, dashboard-restores, lessons, tutorial, runbooks, kubectls, docker, docker-reference, docker-reference-package, lab, container-cluster, first-pod, package, fresh, vm, guests, year, fuzz, mutation, hostile, odd, backup-model, sim-long, chaos, chaos-node, chaos-lifecycle, chaos-lab] # generated: weekly
     name: ${{ matrix.suite }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

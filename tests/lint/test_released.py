@@ -1,6 +1,7 @@
-"""What releases promise: commands, flags and settings of the last two still work, and CHANGELOG.md names new ones.
+"""What releases promise: commands, flags and settings of the last two still work.
 
-`make next VERSION=x.y.z`, after a release, notes in `released.json` what that release had.
+`make next VERSION=x.y.z`, after a release, notes in `released.json` what that release had. Before the first one, its
+entry `oldest` has those of `oldest_version.COMMIT`, apart from the names that were deprecated by then.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import pytest
 
 from skiff.__main__ import root
 from skiff.ctl.__main__ import root as ctl
+from skiff.node.config import oldest_version
 from skiff.node.config.settings import ClusterSettings
 from tests.lint.test_conventions import ROOT
 
@@ -51,12 +53,9 @@ def test_the_first_section_of_the_changelog_is_the_next_release() -> None:
     assert re.findall(r"^## (\S+)", CHANGELOG, re.MULTILINE)[:1] == [version]
 
 
-def test_the_changelog_names_new_commands_and_flags() -> None:
-    section = CHANGELOG.split("\n## ")[1]
-    known = of_release(list(RELEASED)[-1])
-    new = {usage for usage in present() - known if usage.rpartition(" ")[0] in known}  # not all flags of a new command
-    missing = sorted(usage for usage in new if not re.search(rf"{usage.rpartition(' ')[2]}\b", section))
-    assert not missing, "tell users about them in the first section of CHANGELOG.md"
+def test_the_manual_names_the_oldest_version() -> None:
+    section = (ROOT / "docs/upgrade.md").read_text().partition("\n## Older versions\n")[2].partition("\n## ")[0]
+    assert set(re.findall(r"\b[0-9a-f]{9}\b", section)) == {oldest_version.COMMIT}
 
 
 @pytest.mark.parametrize("release", RELEASED)
@@ -79,7 +78,7 @@ def begin(following: str) -> None:
         by_command[command] = f"{by_command.get(command, '')} --{flag}".strip() if flag else ""
     RECORD.write_text(json.dumps(retained | {version: {"flags": by_command, "settings": example}}, indent=1) + "\n")
     (ROOT / "pyproject.toml").write_text(project.replace(f'version = "{version}"', f'version = "{following}"', 1))
-    section = f"## {following}\n\n**When you upgrade**: nothing is to be done.\n\n## {version}\n"
+    section = f"## {following}\n\nNo changes yet.\n\n## {version}\n"
     (ROOT / "CHANGELOG.md").write_text(CHANGELOG.replace(f"## {version}\n", section, 1))
 
 

@@ -1,4 +1,4 @@
-"""Compares a worker's first backup with that of another checkout, such as 78240e613. Needs root and restic.
+"""Compares a worker's first backup with that of another checkout. Needs root and restic.
 
 The volume has incompressible files, like a photo library. Each round schedules a new repository in a directory.
 Both nodes share this machine's cores, so the relay's work competes with restic's.

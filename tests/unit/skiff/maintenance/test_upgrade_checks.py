@@ -1,7 +1,6 @@
 """An upgrade that would need code of the oldest supported version stops before any change. A stopped node starts."""
 
 import asyncio
-from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
@@ -196,7 +195,7 @@ async def test_an_upgrade_of_all_nodes_is_rejected_but_no_reboot(
     [obstacle] = (await submission.read_plan(MaintenanceSpec("Upgrade", ()), (), site.cluster)).obstacles
     assert "volumes: db" in obstacle
 
-    monkeypatch.setattr(maintenance.maintenance_job, "is_node_ready", lambda _: True)
+    monkeypatch.setattr("skiff.storage.agent.maintenance_job.is_node_ready", lambda _: True)
     agent = maintenance.NodeMaintenance(Mock(layout=site.layouts["w"]))
     assert agent.inspect("Upgrade").obstacle == ""
     site.layouts["w"].backup_repository.write_text("{}")

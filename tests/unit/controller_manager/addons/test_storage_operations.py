@@ -393,7 +393,7 @@ def test_a_backup_from_the_future_delays_none() -> None:
 
 
 def test_an_upgrade_starts_no_backup_that_is_not_due() -> None:
-    """Its own restarts would break that. Earlier versions counted every run for the schedule, also the first, manual one."""
+    """Its own restarts would break that. Earlier versions counted every run for the schedule, also a manual one."""
     harness = scheduled(intervalSeconds=1000)
     metadata = {"name": "manual", "creationTimestamp": timestamps.format(NOW)}
     status = {"phase": "Succeeded", "nodes": SAVED["nodes"]}

@@ -45,7 +45,7 @@ EXCESSES: dict[str, tuple[Any, Callable[[], object]]] = {
     "call": (NodeBackups.write_part, lambda: {"type": "Call", "method": "", "arguments": [0] * 2_000_000}),
     "unknown field": (NodeBackups.write_part, lambda: {"type": "Progress", "other": [0] * 100_000}),
     "map": (NodeBackups.write_part, lambda: report(stored={f"{n:x}": {} for n in range(300_000)})),
-    "list": (NodeBackups.back_up_legacy, lambda: report(stored={"a": {"excluded": ["ab"] * 1_000_000}})),
+    "list": (NodeBackups.write_part, lambda: report(stored={"a": {"excluded": ["ab"] * 1_000_000}})),
     "set": (Receiver.finish_round, lambda: result(list(range(1_000_000)))),
     "trash": (NodeVolumes.list_deleted, lambda: result({f"{n}.a.b": "ab" for n in range(100_000)})),
     "text": (NodeMaintenance.inspect, lambda: result({"obstacle": "x" * 8_000_000 + WIDE})),
@@ -96,7 +96,6 @@ def many_volumes() -> Outcome:
 OPAQUE_BYTES = protocol.MAX_MESSAGE_BYTES // 2
 LEGITIMATE: list[tuple[Any, Callable[[], object]]] = [
     (NodeBackups.write_part, many_volumes),
-    (NodeBackups.back_up_legacy, many_volumes),
     (Receiver.finish_round, lambda: set(range(file_list.MAX_FILES))),
     (DeltaReceiver.accept, lambda: set(range(delta_messages.MAX_ITEMS))),
     (DeltaSender.list_differing, lambda: [b"x" * 4096] * delta_messages.MAX_DIFFERING_FILES),

@@ -206,7 +206,8 @@ def test_an_older_cluster_must_pass_through_the_oldest_version_and_keeps_its_bac
         assert f"{oldest_version.COMMIT} on: w;" in error
         assert "backup-repository.json" in error
         run(w, oldest, "upgrade")
-        eventually(lambda: oldest_version.SOURCE_HASH.encode() in recovery.kubectl(a, "get", "node/w"), "its version")
+        version = "get", "node/w", "-ojsonpath={.status.nodeInfo.kubeletVersion}"
+        eventually(lambda: recovery.kubectl(a, *version).decode().endswith(oldest_version.SOURCE_HASHES), "its version")
         assert "on: w" not in rejection(a)
         run(a, oldest, "backup", "schedule", "run")
 

@@ -12,8 +12,9 @@ from skiff.node.config.settings import Layout
 #: The oldest commit whose nodes this version takes over. It migrates earlier ones, or names the commit that does.
 #: The suites read it from here, and tests/lint checks that the manual agrees.
 COMMIT = "f3b54ca88"
-#: That commit's `source_hash`, by which the cluster knows its nodes.
-SOURCE_HASH = "e892dbff3cd6"
+#: That commit's `source_hash`, by which the cluster knows its nodes: in a clone, and after `git archive`, which writes
+#: the commit into skiff/version.py.
+SOURCE_HASHES = "e892dbff3cd6", "626b0122380f"
 #: That commit's newest setting. Each version saves all of its settings, and no others, when it starts or upgrades a
 #: node, so a rollback removes the key again. Nodes of the commits between its introduction and `COMMIT` pass, too.
 _NEWEST_SETTING = "reserved_memory"

@@ -105,7 +105,7 @@ async def unsupported_nodes(client: RestClient, nodes: Sequence[Obj], own_name: 
     own_version = versions.pop(own_name, None)  # its settings have passed `oldest_version.check`
     unsupported = []
     for name, version in sorted(versions.items()):
-        if version in (oldest_version.SOURCE_HASH, source_hash()):
+        if version in (*oldest_version.SOURCE_HASHES, source_hash()):
             continue
         path = f"/api/v1/namespaces/{problems.REPORT_NAMESPACE}/configmaps/{problems.REPORT_PREFIX}{name}"
         report = problems.decode(await client.find(path), problems.NodeReport)

@@ -23,7 +23,7 @@ from skiff.errors import CommandError
 from skiff.maintenance import cluster_access, submission, upgrade_checks
 from skiff.maintenance.plan import Plan
 from skiff.node import workflow
-from skiff.node.config.oldest_version import COMMIT, SOURCE_HASH
+from skiff.node.config.oldest_version import COMMIT, SOURCE_HASHES
 from skiff.node.health import version_skew
 from skiff.node.host import preflight, storage_checks
 from skiff.node.membership import node_versions
@@ -161,7 +161,7 @@ def test_up_rejects_only_the_replacement_of_a_running_version(
 def test_a_nodes_age_follows_from_its_version_or_its_last_report(
     site: FakeNode, version: str, per_object: bool | None, is_rejected: bool
 ) -> None:
-    set_worker(site, {"oldest": SOURCE_HASH, "this": source_hash()}.get(version, version), per_object)
+    set_worker(site, {"oldest": SOURCE_HASHES[-1], "this": source_hash()}.get(version, version), per_object)
     assert bool(obstacles(site)) == is_rejected
 
 

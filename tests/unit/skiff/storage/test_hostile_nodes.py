@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
-from contracts.storage_operations import SHARED_WITH_ANNOTATION, HostPath
+from contracts.storage_operations import SHARED_WITH_ANNOTATION, WITHDRAW_ANNOTATION, HostPath
 from skiff.backup import catalog, copy_choice, credentials
 from skiff.backup.capture.scan import CaptureError
 from skiff.backup.catalog import NodeBackup
@@ -60,6 +60,14 @@ def test_a_worker_that_claims_an_old_version_gets_nothing_even_if_it_once_had_cr
     assert f"older than commit {oldest_version.COMMIT}" in site.backups[-1].node("w").missing
     assert site.backups[-1].node("a").snapshot
     assert b"-marker" not in site.received["w"]
+
+
+def test_a_workers_earlier_access_is_reported_until_the_credentials_are_rotated(site: FakeNode) -> None:
+    site.back_up()
+    site.schedule["metadata"]["annotations"] = {WITHDRAW_ANNOTATION: "w", SHARED_WITH_ANNOTATION: "its-uid"}
+    assert "backup storage access" in site.warnings()
+    site.skiff(f"backup schedule set --repository={MAIN.location}", RESTIC_REST_PASSWORD="new-key-marker")
+    assert site.schedule["metadata"]["annotations"] == {}
 
 
 def test_a_workers_word_counts_neither_for_another_volume_nor_for_the_datastore(site: FakeNode) -> None:

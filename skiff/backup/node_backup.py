@@ -56,6 +56,8 @@ class PartRequest(msgspec.Struct, frozen=True):
     directories: tuple[host_paths.Directory, ...] = ()
     #: If set, no other volumes are stored, and no hooks run.
     only_volumes: frozenset[str] | None = None
+    #: By volume, the snapshot that the node may report again if nothing has changed; see `RepositoryWriter.reusable`.
+    reusable: Mapping[str, str] = {}
 
     def excluded_from(self, name: str) -> tuple[str, ...]:
         """Returns what is left out of a volume or host directory."""
@@ -209,6 +211,7 @@ class BackupRun:
                 *self._run_tags,
             ],
             trusted_snapshots=[] if self._request.reads_all else [snapshot["id"] for snapshot in snapshots],
+            reusable=self._request.reusable,
             earlier_volumes={name for part in catalog.parse(snapshots) for name in part.volumes},
             list_pods=self._list_pods,
             report=self._progress,

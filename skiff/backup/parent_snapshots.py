@@ -1,9 +1,13 @@
 """Chooses the snapshot from which restic takes a volume's unchanged files, and the files that it must read anyway.
 
 restic cannot be told to read single files again. But after a backup that excludes them, the next one does.
+
+A volume in which nothing has changed needs no new snapshot, which saves a restic process and its key derivation.
 """
 
+import hashlib
 import os
+import struct
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -11,13 +15,14 @@ from pathlib import Path
 import msgspec
 
 from component_base.durability import write_private
-from skiff.backup.capture.scan import BLOCK_BYTES, Entry, RacyWindow
+from skiff.backup.capture.scan import BLOCK_BYTES, Entry, RacyWindow, Scan
 
 #: For all excluded paths of one volume, which this process and restic keep in memory.
 MAX_PATH_CHARACTERS = 32 << 20
 #: restic compares every entry with every excluded path. One comparison takes about as long as reading this much,
 #: and opening a file as long as reading `BYTES_PER_ENTRY`.
 BYTES_PER_COMPARISON, BYTES_PER_ENTRY = 10, 50_000
+_METADATA = struct.Struct("<IIIQqqqqq")
 
 
 class FullReadError(Exception):
@@ -29,6 +34,32 @@ class Parent(msgspec.Struct):
 
     snapshot: str
     racy: RacyWindow
+    #: The volume's `Fingerprint` before restic read it; "" if the snapshot may differ from that state.
+    fingerprint: str = ""
+
+
+class Fingerprint:
+    """A hash of the metadata of all entries in a volume. Any later change, also of an extended attribute, alters it.
+
+    It covers all that restic compares to find an unchanged file. Device numbers are left out, as a reboot changes them.
+    """
+
+    def __init__(self, excluded: Iterable[str]) -> None:
+        self._hash = hashlib.sha256(msgspec.json.encode(sorted(excluded)))
+        self._last_change_ns = 0
+
+    def add(self, path: str, info: os.stat_result) -> None:
+        owner = info.st_uid, info.st_gid
+        times = *divmod(info.st_ctime_ns, 10**9), *divmod(info.st_mtime_ns, 10**9)  # an mtime can exceed 64 bits
+        metadata = _METADATA.pack(info.st_mode, *owner, info.st_ino, info.st_size, *times)
+        self._hash.update(metadata + os.fsencode(path) + b"\0")
+        self._last_change_ns = max(self._last_change_ns, info.st_ctime_ns)
+
+    def result(self, scan: Scan) -> str:
+        """Returns the hash of the entries of `scan`, or "" if one of them could change without getting a new ctime."""
+        if scan.has_racy_files or self._last_change_ns >= scan.window.since_ns:
+            return ""
+        return self._hash.hexdigest()
 
 
 def load(record: Path, trusted_snapshots: Iterable[str]) -> Parent:
@@ -40,6 +71,15 @@ def load(record: Path, trusted_snapshots: Iterable[str]) -> Parent:
     if not any(snapshot.startswith(parent.snapshot) for snapshot in trusted_snapshots):
         raise FullReadError("its previous backup was deleted, or the repository had to be repaired")
     return parent
+
+
+def is_current(record: Path, snapshot: str, fingerprint: str) -> bool:
+    """Returns whether this node has made `snapshot` from a volume that had this fingerprint."""
+    try:
+        parent = load(record, [snapshot])
+    except FullReadError:
+        return False
+    return bool(fingerprint) and parent.fingerprint == fingerprint
 
 
 def save(record: Path, parent: Parent) -> None:

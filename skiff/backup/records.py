@@ -141,5 +141,15 @@ def leftovers(snapshots: Iterable[Obj], newest: Manifest, spared_runs: Collectio
     return found
 
 
+def shared_snapshots(snapshots: Iterable[Obj], removed: Collection[str]) -> set[str]:
+    """Returns the IDs that the nodes' parts in a listing refer to, apart from the `removed` parts.
+
+    A part shares the snapshots of unchanged volumes with older backups. They must outlast those even while the part has
+    no manifest, because its node was late, or the manifest has vanished or is unreadable.
+    """
+    parts = catalog.parse(snapshot for snapshot in snapshots if snapshot["id"] not in removed)
+    return {identifier for part in parts for identifier in part.snapshots()}
+
+
 def _runs(snapshot: Obj) -> set[str]:
     return {tag.partition("=")[2] for tag in snapshot.get("tags") or () if tag.startswith(f"{RUN_TAG}=")}

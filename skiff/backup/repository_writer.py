@@ -73,6 +73,8 @@ class RepositoryWriter:
         #: The repositories that have failed their check, and those that had to be repaired.
         self._unchecked: set[str] = set()
         self.repaired: set[str] = set()
+        #: Those in which the last `prepare` has found all data of all snapshots, without a repair.
+        self._intact: set[str] = set()
         #: False while an application waits for the backup. Then a sound structure suffices.
         self.reads_data = True
 
@@ -84,6 +86,7 @@ class RepositoryWriter:
         restic = self.repository.restic(worker)
         snapshots = restic.snapshots() if worker else self.repository.listing
         self._unchecked.discard(worker)
+        self._intact.discard(worker)
         if not snapshots:
             return set()
         state, now = repository_check.load(self._layout, restic.access), self._clock.now()
@@ -93,27 +96,55 @@ class RepositoryWriter:
         state.plan(sum(sizes.values()) if is_size_known else catalog.MAX_BYTES, interval, now)
         try:
             if not self.reads_data and restic.check(lock=False) == Damage():
+                self._intact.add(worker)
                 return {snapshot["id"] for snapshot in snapshots}
             if repaired := repository_check.check_and_repair(restic, state, now, self._report):
                 self.repaired.add(worker)
                 self.problems.append(
                     f"{_title(worker)} was damaged and has been repaired; check its storage ({repaired})"
                 )
+            elif not state.has_missing_data:
+                self._intact.add(worker)
         except (CommandError, OSError) as error:
             self._unchecked.add(worker)
             self.problems.append(f"{_title(worker)} failed its check, so backups may not restore: {error}")
         repository_check.save(self._layout, restic.access, state)
         return {snapshot["id"] for snapshot in snapshots}
 
-    def accept(self, worker: str, part: NodeBackup, earlier: Collection[str]) -> NodeBackup:
-        """Checks that a node's snapshots are in the repository, complete, and not `earlier`. Adds their full IDs."""
+    def reusable(self, worker: str, node: str, incarnation: str) -> dict[str, str]:
+        """Returns the snapshot of each of a node's volumes in its last backup, which the next one may share.
+
+        Returns none unless `prepare` has found the repository intact: only an upload brings back missing data.
+        """
+        if worker not in self._intact:
+            return {}
+        snapshots: dict[str, str] = {}
+        for manifest in self.repository.catalog.manifests(self.cluster_id):
+            saved = {v.name: v.snapshot for v in manifest.volumes if v.node == node and v.snapshot}
+            if not saved or manifest.incarnation != incarnation or manifest.node(node).repository != worker:
+                continue
+            # A rollback's backup has the volumes of only one namespace.
+            snapshots = snapshots | saved if manifest.namespace else saved
+        return snapshots
+
+    def accept(
+        self, worker: str, part: NodeBackup, earlier: Collection[str], reusable: Mapping[str, str] | None = None
+    ) -> NodeBackup:
+        """Checks that a node's snapshots are in the repository and complete. Adds their full IDs.
+
+        None may be among the `earlier` ones, except the one that is `reusable` for its volume.
+        """
         if worker and sum(bool(saved.snapshot) for saved in part.stored.values()) > catalog.MAX_SNAPSHOTS:
             raise CommandError(f"it reports more than {catalog.MAX_SNAPSHOTS} snapshots")
         restic = self.repository.restic(worker)
         self._listings[worker] = listing = restic.snapshots()
         added = [snapshot["id"] for snapshot in listing if snapshot["id"] not in earlier]
+        present = {snapshot["id"] for snapshot in listing}
+        shared = {name: snapshot for name, snapshot in (reusable or {}).items() if snapshot in present}
 
-        def resolve(prefix: str) -> str:
+        def resolve(prefix: str, volume: str = "") -> str:
+            if shared.get(volume) == prefix:
+                return prefix
             found = [identifier for identifier in added if identifier.startswith(prefix)]
             if not prefix or len(found) != 1:
                 raise CommandError(
@@ -122,7 +153,9 @@ class RepositoryWriter:
             return found[0]
 
         stored = {
-            name: replace(saved, snapshot=resolve(saved.snapshot), changes=saved.changes and resolve(saved.changes))
+            name: replace(
+                saved, snapshot=resolve(saved.snapshot, name), changes=saved.changes and resolve(saved.changes)
+            )
             for name, saved in part.stored.items()
             if saved.snapshot and name in part.volumes
         }
@@ -338,6 +371,7 @@ class RepositoryWriter:
                 unused = _resolve(listing, records.used_snapshots(doomed, worker))
                 unused |= records.leftovers(listing, newest, spared) if newest else set()
                 unused -= _resolve(listing, records.used_snapshots([*kept, *legacy], worker))
+                unused -= _resolve(listing, records.shared_snapshots(listing, unused))
                 obsolete = [] if worker else self._obsolete_records(identifiers)
                 self._forget(worker, [*obsolete, *sorted(unused)], may_prune)
             except (CommandError, OSError) as error:

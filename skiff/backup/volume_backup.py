@@ -39,6 +39,8 @@ class _LiveCopy:
 
     path: Path
     before: Scan
+    #: See `parent_snapshots.Fingerprint`.
+    fingerprint: str
     after: Scan = field(init=False)
     snapshot: str = ""
     #: restic's message about entries that it could not read. Some versions count vanished ones.
@@ -65,6 +67,8 @@ class VolumeUploader:
     trusted_snapshots: list[str]
     list_pods: Callable[[], Sequence[Obj]]
     report: Callable[[str], None]
+    #: See `PartRequest.reusable`.
+    reusable: Mapping[str, str] = field(default_factory=dict)
     #: The volumes that the repository has a backup of.
     earlier_volumes: Collection[str] = ()
     #: By name, those among the volumes that are host directories. `claims` has their NODE:DIRECTORY.
@@ -210,9 +214,11 @@ class VolumeUploader:
                 reason = str(error)
             self._check_exclusions(name, self._paths[name])
             others = [copy.before for copy in copies.values()]
-            before = scan(self._paths[name], mapped, others=others, excluded=self.excluded.get(name, ()))
+            excluded = self.excluded.get(name, ())
+            fingerprint = parent_snapshots.Fingerprint(excluded)
+            before = scan(self._paths[name], mapped, others=others, excluded=excluded, visit=fingerprint.add)
             wait_for_writes(self._paths[name], before)
-            copies[name] = _LiveCopy(self._paths[name], before)
+            copies[name] = _LiveCopy(self._paths[name], before, fingerprint.result(before))
 
         def upload(name: str) -> None:
             self._upload(copies[name], can_be_parent=not reason)
@@ -241,12 +247,19 @@ class VolumeUploader:
         return list(copies.values()), reason
 
     def _upload(self, copy: _LiveCopy, can_be_parent: bool) -> None:
+        record = (self.restic.cache or self.layout.backup_cache) / "parents" / copy.path.name
+        previous = self.reusable.get(copy.path.name, "")
+        is_trusted = can_be_parent and previous in self.trusted_snapshots
+        if is_trusted and parent_snapshots.is_current(record, previous, copy.fingerprint):
+            self._count_snapshot()
+            self.report(f"{self._title([copy.path.name])} has not changed since its last backup")
+            copy.snapshot = previous
+            return
         # Only real data earn the time of a slow upload: holes and hard links cost a tenant nothing.
         self._unallocated_bytes += max(0, copy.before.read_bytes - copy.before.allocated_bytes)
         self._deadline += copy.before.allocated_bytes / MIN_BYTES_PER_SECOND
         if self._unallocated_bytes > MAX_UNALLOCATED_BYTES:
             self._deadline = min(self._deadline, self._started + MAX_SPARSE_SECONDS)
-        record = (self.restic.cache or self.layout.backup_cache) / "parents" / copy.path.name
 
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
             return self._back_up(copy.path.parent, [copy.path.name], parent, exclude)
@@ -260,7 +273,8 @@ class VolumeUploader:
         if can_be_parent:
             self.trusted_snapshots.append(copy.snapshot)
             racy = replace(copy.before.window, until_ns=filesystem_time_ns(copy.path.parent))
-            parent_snapshots.save(record, parent_snapshots.Parent(copy.snapshot, racy))
+            fingerprint = "" if copy.error else copy.fingerprint
+            parent_snapshots.save(record, parent_snapshots.Parent(copy.snapshot, racy, fingerprint))
 
     def _back_up(
         self, directory: Path, names: Sequence[str], parent: str = "", exclude: Sequence[str] = ()

@@ -1,7 +1,7 @@
 """Has one node write its part of a backup, and checks that it has arrived."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -113,13 +113,14 @@ class PartWriter:
         if self.schedule and identity.has_relay and not worker:
             await self._share_credentials(agent, self.schedule)
         earlier = await asyncio.to_thread(self._prepare, worker) if worker else in_main
+        reusable = self.writer.reusable(worker, part.node, self.request.incarnation)
         access = self.writer.repository.access(worker)
         is_legacy = not identity.has_relay
         if worker and backends.lacks_rclone(access) and self._has_had_credentials(node):
             part.problems.append(f"node {worker} keeps its credentials without rclone; {rclone_remotes.INSTALL_HINT}")
             is_legacy = True
         outcome = await (
-            self._upload_legacy(agent, node, identity, access) if is_legacy else self._upload(agent, worker)
+            self._upload_legacy(agent, node, identity, access) if is_legacy else self._upload(agent, worker, reusable)
         )
         part.problems += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.problems]
         part.warnings += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.warnings]
@@ -130,7 +131,7 @@ class PartWriter:
             raise CommandError("it has left out directories that are not excluded")
         if is_legacy and (request.directories or not request.excluded.keys().isdisjoint(outcome.backup.stored)):
             part.warnings.append(f"node {part.node} ignores exclusions and host directories until it is upgraded")
-        part.backup = await asyncio.to_thread(self.writer.accept, worker, outcome.backup, earlier)
+        part.backup = await asyncio.to_thread(self.writer.accept, worker, outcome.backup, earlier, reusable)
         if self.schedule and not is_legacy:
             retire = NodeBackups.retire_legacy_schedule
             had_access = await agent.call(retire, without_credentials(access), self.schedule.spec)
@@ -150,9 +151,9 @@ class PartWriter:
         if not (await schedule.require(self.cluster, planned.metadata.name)).spec.suspend:
             await agent.call(NodeBackups.store_schedule, planned.metadata.name, entry)
 
-    async def _upload(self, agent: Agent, worker: str) -> Outcome:
+    async def _upload(self, agent: Agent, worker: str, reusable: Mapping[str, str]) -> Outcome:
         restic = self.writer.repository.restic(worker)
-        request = replace(self.request_for(agent.node), reads_all=worker in self.writer.repaired)
+        request = replace(self.request_for(agent.node), reads_all=worker in self.writer.repaired, reusable=reusable)
         # Another control-plane node has the credentials, but it need not have the disk.
         if worker or (agent.node != self.cluster.node_name and restic.access.directory()):
             async with relay(agent, restic, f"{RUN_TAG}={request.run}"):

@@ -232,6 +232,31 @@ def test_files_that_arrive_during_a_backup_make_the_next_read_no_others(
     assert "no record" in event["message"]
 
 
+@pytest.mark.slow
+def test_unchanged_volumes_need_no_restic_process_and_survive_a_prune(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node.cluster.set_schedule(keep=1)
+    node.back_up()
+    run_once, commands = Restic._run_once, list[str]()
+
+    def record(restic: Restic, arguments: tuple[str, ...], *rest: Any) -> Any:
+        commands.append(arguments[0])
+        return run_once(restic, arguments, *rest)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Restic, "_run_once", record)
+        node.back_up()
+    print(commands)
+    assert (commands.count("backup"), commands.count("forget")) == (2, 1)  # the node's snapshot, and the manifest
+    os.setxattr(node.a / "d/small", "user.note", b"only this has changed")
+    node.back_up()
+    expected = describe(node.a), describe(node.b)
+    node.skiff("backup", "verify")
+    node.lose_and_restore()
+    assert (describe(node.a), describe(node.b)) == expected
+
+
 def test_inconsistent_backups_are_marked_and_expire_no_consistent_one(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -395,6 +420,7 @@ def test_a_backup_whose_description_is_lost_keeps_its_volumes(node: Node) -> Non
 @pytest.mark.long
 def test_a_backup_without_its_volume_snapshot_displaces_none(node: Node) -> None:
     node.back_up()
+    (node.a / "changed").touch()
     node.back_up()
     first, second = node.backups()
     node.restic.forget([second.volumes[0].snapshot])

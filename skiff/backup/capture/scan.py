@@ -201,10 +201,12 @@ def scan(
     others: Iterable[Scan] = (),
     excluded: Collection[str] = (),
     earlier: Mapping[str, Entry] | None = None,
+    visit: Callable[[str, os.stat_result], None] | None = None,
 ) -> Scan:
     """Reads the metadata of everything in a volume, in the memory that the `others` leave.
 
-    See `walk` for `excluded`. Entries that equal `earlier` ones share their memory. Raises CaptureError, OSError.
+    See `walk` for `excluded`. Entries that equal `earlier` ones share their memory. `visit` is called with each entry.
+    Raises CaptureError, OSError.
     """
     window = racy_window(volume, mapped_inodes)
     result = Scan(
@@ -217,6 +219,8 @@ def scan(
         if not path and not stat.S_ISDIR(info.st_mode):  # as when a pool has just imported its files
             raise CaptureError("it was replaced while it was read; try again")
         result.add(path, info, shared.get(path))
+        if visit:
+            visit(path, info)
         result.allocated_bytes += info.st_blocks * BLOCK_BYTES // (info.st_nlink or 1)
         result.apparent_bytes += info.st_size // (info.st_nlink or 1)
         result.read_bytes += info.st_size

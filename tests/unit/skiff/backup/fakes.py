@@ -174,9 +174,10 @@ class FakeNode(LocalCluster):
         self.opened: list[RepositoryAccess] = []
         self.restic = self._open(access)
         self.claims = {"pvc-1": "shop/data", "pvc-2": "shop/log", "pvc-3": "wiki/pages"}
-        writers = pause.Writers
+        self.writers = writers = pause.Writers
         monkeypatch.setattr(pause, "Writers", lambda socket, _: writers(socket, []))
         monkeypatch.setattr(scan.RacyWindow, "covers", lambda *_: False)  # as if all files were old
+        monkeypatch.setattr(scan, "SETTLE_NS", -(10**9))
         for module in (restore_phases, repository, rehearsal, schedule_update, node_parts, receiver):
             monkeypatch.setattr(module, "Restic", self._open)
         monkeypatch.setattr(node_parts, "relay", lambda *_: nullcontext())

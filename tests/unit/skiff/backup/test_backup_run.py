@@ -129,6 +129,7 @@ def test_one_hook_marks_a_group_that_may_not_be_paused(node: FakeNode, monkeypat
 @pytest.mark.parametrize("is_damaged", [False, True])
 def test_all_files_are_read_again_only_after_a_repair(node: FakeNode, is_damaged: bool) -> None:
     node.back_up()
+    node.write("changed")
     if is_damaged:
         node.restic.check.side_effect = lambda *_, **__: Damage(error="" if node.restic.repair.called else "bad pack")
     assert len(node.back_up()) == is_damaged
@@ -148,6 +149,7 @@ def test_nothing_expires_while_the_repository_stays_damaged(node: FakeNode) -> N
 def test_a_backup_that_lost_one_snapshot_is_reported_once_and_displaces_none(node: FakeNode) -> None:
     node.set_schedule(keep=2)
     node.back_up()
+    node.write("changed")
     node.back_up()
     intact, damaged = node.backups
     node.restic.forget([damaged.volumes[2].snapshot])
@@ -179,6 +181,7 @@ def test_the_writers_of_every_volume_in_a_group_are_paused(node: FakeNode, monke
 
 def test_a_racy_file_is_not_taken_from_the_previous_snapshot(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     node.write_part()
+    monkeypatch.setattr("skiff.backup.capture.scan.SETTLE_NS", 3600 * 10**9)
     monkeypatch.setattr(RacyWindow, "covers", lambda _, entry: entry.inode == node.file("pvc-1").stat().st_ino)
     node.restic.backup = Mock(wraps=node.restic.backup)
     node.write_part()

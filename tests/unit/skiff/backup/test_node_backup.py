@@ -37,6 +37,7 @@ def expired(backups: list[Manifest], keep: int) -> str:
 def test_the_oldest_goes_with_its_data(node: FakeNode) -> None:
     node.back_up()
     first = listed(node)
+    node.write("changed")
     node.back_up()
     [kept] = node.backups
     assert kept.volumes[0].changes
@@ -74,6 +75,7 @@ def test_the_data_of_an_interrupted_backup(node: FakeNode, host: str, is_quarant
     first, tags = listed(node), [VOLUME_TAG, "cluster=ours", "incarnation=", "skiff-run=1"]
     node.restic.listing.append({"id": "f", "hostname": host, "tags": tags})
     node.restic.has_quarantined_snapshots = lambda: is_quarantined
+    node.write("changed")
     node.back_up()
     assert ("f" in listed(node)) == stays
     assert listed(node).isdisjoint(first)

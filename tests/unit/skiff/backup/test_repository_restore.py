@@ -288,6 +288,7 @@ def test_the_trash_needs_no_choice_among_older_backups(node: FakeNode, is_saved:
     file = node.add_volume("pvc-4", "wiki/files", "a")
     if is_saved:
         node.back_up()
+        file.write_text("changed")
         node.restic.errors["/pvc-4/file"] = "I/O error"
     else:
         node.restic.after_upload = Mock(side_effect=[None, None, None, ResticError("refused"), None, None])

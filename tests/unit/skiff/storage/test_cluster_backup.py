@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
+from typing import Any
 from unittest.mock import AsyncMock
 
 import msgspec
@@ -14,7 +15,7 @@ from contracts.storage_operations import Phase
 from skiff.backup import copy_choice
 from skiff.backup.copy_choice import Candidate, Goal, Kind
 from skiff.errors import CommandError
-from skiff.storage import cluster_backup
+from skiff.storage import cluster_backup, repository_lease
 from skiff.storage.agent.backups import NodeBackups, Outcome
 from tests.unit.skiff.backup.fakes import FakeNode
 
@@ -154,6 +155,28 @@ async def test_other_backups_go_on_and_spare_the_upload_of_a_stalled_node(site: 
     assert await late == []
     assert site.contents()[-1] == "aw"
     assert (await site.coordinate(stalled), site.warnings()) == ([], [])
+
+
+async def test_a_late_part_keeps_the_snapshots_that_it_shares_with_a_deleted_backup(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Another command gets the repository's Lease after the node has finished, and before its manifest is written."""
+    real_hold = repository_lease.hold
+
+    async def delete_first(*arguments: Any) -> None:
+        monkeypatch.setattr(repository_lease, "hold", real_hold)
+        await asyncio.to_thread(site.skiff, f"backup delete --yes {first.id}")
+        await real_hold(*arguments)
+
+    await site.coordinate()
+    [first], hold = site.backups, AsyncMock(side_effect=real_hold)
+    monkeypatch.setattr(repository_lease, "hold", hold)
+    late = await site.start_with_stalled("w")
+    hold.side_effect = delete_first
+    site.resume()
+    assert await late == []
+    assert site.contents() == ["a", "aw"]
+    assert set(first.snapshots("w")) & set(site.backups[-1].snapshots("w"))
 
 
 async def test_stalled_nodes_do_not_keep_all_slots(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -84,6 +84,18 @@ def test_a_false_report_displaces_no_backup(site: FakeNode, lie: str) -> None:
     assert site.backups[:-1] == [first]
 
 
+@pytest.mark.parametrize("lie", ["older backup", "other volume"])
+def test_a_worker_can_share_only_the_last_snapshot_of_the_same_volume(site: FakeNode, lie: str) -> None:
+    file = site.add_volume("pvc-5", "far/log", "w")
+    site.back_up()
+    file.write_text("changed")
+    site.back_up()
+    older, last = catalog.parse(site.restic_of("w").listing)
+    forged = older.volume("pvc-5") if lie == "older backup" else last.volume("pvc-4")
+    forge_report(site, lambda part: replace(part, stored={**part.stored, "pvc-5": forged}))
+    assert "PVC far/log on node w is not backed up" in site.back_up()
+
+
 def test_malformed_input_is_an_ordinary_error() -> None:
     for received in (b"\xff\xff\xff\xff", b"\0\0\0\1x"):
         with pytest.raises(ConnectionError):

@@ -10,14 +10,14 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
 
-def create_repository(directory: Path, password: str) -> None:
-    """Writes a key and a configuration in the format of restic's design document."""
+def create_repository(directory: Path, password: str, n: int = 128, r: int = 1, p: int = 1) -> None:
+    """Writes a key with these costs of scrypt, and a configuration, in the format of restic's design document."""
     for name in ("data", "index", "keys", "locks", "snapshots"):
         (directory / name).mkdir(parents=True)
     salt, main = os.urandom(64), os.urandom(64)
-    derived = hashlib.scrypt(password.encode(), salt=salt, n=128, r=1, p=1, dklen=64)
+    derived = hashlib.scrypt(password.encode(), salt=salt, n=n, r=r, p=p, maxmem=64 << 20, dklen=64)
     data = _seal(derived, {"encrypt": main[:32], "mac": {"k": main[32:48], "r": main[48:]}})
-    key = _encode({"kdf": "scrypt", "N": 128, "r": 1, "p": 1, "salt": salt, "data": data})
+    key = _encode({"kdf": "scrypt", "N": n, "r": r, "p": p, "salt": salt, "data": data})
     (directory / "keys" / hashlib.sha256(key).hexdigest()).write_bytes(key)
     config = {"version": 2, "id": os.urandom(32).hex(), "chunker_polynomial": "3da3358b4dc173"}
     (directory / "config").write_bytes(_seal(main, config))

@@ -1,6 +1,7 @@
 """Measures skiff and upstream in alternating rounds, so that background load affects both equally."""
 
 import argparse
+import resource
 import statistics
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -30,3 +31,9 @@ def medians(rounds: Iterable[Sequence[float]]) -> list[float]:
 def ratios(sides: Sequence[Sequence[float]], *which: int) -> str:
     """Formats skiff/upstream for the columns `which`. Returns "" without upstream results."""
     return "".join(f"{sides[0][item] / sides[1][item]:8.2f}" for item in which) if len(sides) == 2 else ""
+
+
+def children_cpu_seconds() -> float:
+    """Returns the CPU time of all child processes that have exited, with that of the descendants they waited for."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from component_base.pki import CertificateAuthority
 from component_base.processes import child_pids, cpu_seconds
@@ -88,7 +88,7 @@ class ControlPlane(ExitStack):
         if not self.upstream:
             self._store_url = f"unix://{self._directory}/etcd.sock"
             return [
-                "--patient-prefix=/registry/leases/",
+                "--deferred-sync-prefix=/registry/leases/",
                 f"--listen-client-urls={self._store_url},http://127.0.0.1:{port}",
             ]
         pki = self._certificates.directory
@@ -154,9 +154,15 @@ class ControlPlane(ExitStack):
     def _program(self, theirs: str, ours: str) -> tuple[str, ...]:
         return (str(self.upstream / theirs),) if self.upstream else (self._python, "-m", ours)
 
-    def cpu(self) -> dict[str, float]:
-        """Returns the CPU seconds of each component, including its current workers."""
-        pids = {name: running.process.pid for name, running in self.processes.items()}
+    def start_again(self, name: str) -> None:
+        """Starts a component that has exited with the same command line. Does not wait until it is ready."""
+        previous = self.processes[name]
+        argv = cast(list[str], previous.process.args)
+        self.processes[name] = self.enter_context(launch(previous.name, argv, self._directory))
+
+    def cpu(self, *names: str) -> dict[str, float]:
+        """Returns the CPU seconds of these components, or of all, including their current workers."""
+        pids = {name: self.processes[name].process.pid for name in names or self.processes}
         return {name: sum(map(cpu_seconds, (pid, *child_pids(pid)))) for name, pid in pids.items()}
 
     def memory(self) -> dict[str, float]:

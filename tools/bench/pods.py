@@ -8,11 +8,10 @@ import statistics
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import cast
 
 import uvloop
 
-from tests.integration.components import START_SECONDS, launch
+from tests.integration.components import START_SECONDS
 from tools.bench import comparison, lean_http
 from tools.bench.applications import PODS
 from tools.bench.control_plane import NO_HEARTBEATS, ControlPlane, started
@@ -61,7 +60,7 @@ def measure(upstream: Path | None) -> list[float]:
         results.append(uvloop.run(listed(plane, of_nodes, COUNT // NODES)))
         plane.server.stop()
         start_time = time.monotonic()
-        plane.enter_context(launch("again", cast(list[str], plane.server.process.args), plane.server.log.parent))
+        plane.start_again("apiserver")
         while time.monotonic() < start_time + START_SECONDS:
             with suppress(OSError, RuntimeError):  # it does not listen yet, or is not ready
                 uvloop.run(listed(plane, [""], COUNT))

@@ -7,7 +7,6 @@ to the baseline.
 - fixture: from the start of the test fixture's process until its first cluster is ready, and the next cluster.
   Here both sides start at once, since other load varies by more than they differ.
 - help: the CPU time of `skiff --help`, and of completing a command's name.
-- helm (needs helm): `helm list -A` with 600 revisions, and the memory of a controller manager that starts with them.
 - idle (as root): all components of `skiff up` in a network namespace, before and after a request for the dashboard.
 - node (as root): an idle node with scheduled backups and, if it has them, notifications. It includes the supervisor
   and short-lived processes, sampled over one interval of the health checks.
@@ -16,7 +15,6 @@ to the baseline.
 import argparse
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -37,7 +35,7 @@ from contracts.problems import INTERVAL_SECONDS
 from tests.e2e.cluster import NODE_IP, Cluster, eventually
 from tests.support.alert_receivers import run_receivers
 from tests.support.backup_commands import subcommand
-from tools.bench import comparison, creates, helm_releases
+from tools.bench import comparison, creates
 from tools.bench.control_plane import ControlPlane, started
 
 Side = TypeVar("Side")
@@ -115,36 +113,12 @@ def compare_help(pythons: Sequence[Path], rounds: int) -> None:
     def measure(python: Path) -> list[float]:
         seconds = []
         for variables in ({}, completion):
-            before = helm_releases.children_cpu_seconds()
+            before = comparison.children_cpu_seconds()
             subprocess.check_output([python.with_name("skiff"), "--help"], env=os.environ | variables)
-            seconds.append(helm_releases.children_cpu_seconds() - before)
+            seconds.append(comparison.children_cpu_seconds() - before)
         return seconds
 
     compare(("skiff --help: CPU s", "completion of a command: CPU s"), pythons, measure, rounds)
-
-
-def compare_helm(pythons: Sequence[Path], rounds: int) -> None:
-    if not shutil.which("helm"):
-        print("helm was not measured: it is not on PATH")
-        return
-    with ExitStack() as stack:
-        planes = []
-        for python in pythons:
-            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="skiff-bench-")))
-            plane = stack.enter_context(ControlPlane(directory, None, python=str(python)))
-            plane.make_namespace("bench")
-            helm_releases.create_releases(plane)
-            plane.start_controllers()
-            plane.make_namespace("synced")  # its ServiceAccount shows that the controllers have their caches
-            planes.append(plane)
-        compare(
-            ("helm list -A: CPU s of Helm", "  of the apiserver", "  of both"),
-            planes,
-            helm_releases.measure_list,
-            rounds,
-        )
-        titles = "controller manager: anonymous MB", "  peak RSS, MB"
-        compare(titles, planes, helm_releases.measure_controller_memory, 1)
 
 
 def measure_idle(python: Path) -> list[float]:
@@ -237,7 +211,7 @@ def compare_node(pythons: Sequence[Path], rounds: int) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--baseline", type=Path, required=True, metavar="DIRECTORY", help="the other checkout")
-    parser.add_argument("--only", choices=("creates", "fixture", "help", "helm", "idle", "node"))
+    parser.add_argument("--only", choices=("creates", "fixture", "help", "idle", "node"))
     parser.add_argument("--cases", nargs="+", choices=creates.CASES, default=list(creates.CASES), help="of creates")
     parser.add_argument("--rounds", type=int, default=5, help="of creates; fixture runs 3 times as many, idle a third")
     args = parser.parse_args()
@@ -249,7 +223,6 @@ def main() -> None:
         "creates": partial(compare_creates, names=args.cases),
         "fixture": compare_fixture,
         "help": compare_help,
-        "helm": compare_helm,
         "idle": compare_idle,
         "node": compare_node,
     }

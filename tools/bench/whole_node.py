@@ -5,6 +5,8 @@ Each node is a test host with a system disk and a data disk, both ext4, whose bl
 - idle: an empty node of each checkout, and a node of this one with idle pods and a CronJob, all at the same time.
   CPU time and memory include every process of a host. Its logs are not on the counted disks.
 - uploads: the backup that follows one during which 1,000 files arrived, and the same for plain restic.
+- unchanged: the CPU time of a backup of ten small PVCs that have not changed, with every process of the host.
+  Both repositories have a key of the usual cost. The PVCs are then emptied, restored and compared.
 """
 
 import argparse
@@ -22,6 +24,8 @@ from statistics import median
 from component_base.processes import read_text_or_empty
 from contracts.problems import INTERVAL_SECONDS
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
+from skiff.backup.capture.scan import SETTLE_NS
+from skiff.backup.worker_passwords import SCRYPT_N, SCRYPT_P, SCRYPT_R
 from tests.e2e.cluster import eventually
 from tests.e2e.sized_site import SizedSite
 from tests.support.backup_commands import subcommand
@@ -29,11 +33,15 @@ from tests.support.hosts.block_io import block_io, drop_cached_pages
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import Lan, state_directories
 from tests.support.hosts.system import System
-from tools.bench.regression import total_megabytes
+from tests.support.restic_repository import create_repository
+from tools.bench.comparison import children_cpu_seconds
+from tools.bench.regression import compare, total_megabytes
 
 SYSTEM_DISK, DATA_DISK = "/run/system", "/var/lib/data"
 PODS, UPLOADS, STATIC_MEGABYTES = 10, 1000, 200
-PASSWORD_FLAG = "--password-file=/etc/password"
+SMALL_VOLUME_BYTES = 100_000
+PASSWORD, PASSWORD_FLAG = "only for this benchmark", "--password-file=/etc/password"
+REPOSITORY = "/var/lib/repository"
 
 
 @dataclass
@@ -86,11 +94,15 @@ def print_table(third_column: str, rows: Mapping[str, Sequence[float]]) -> None:
         print(f"{title:44}{old:10.1f}{new:10.1f}{ratio:>8}{other:14.1f}", flush=True)
 
 
-def add_applications(node: Node) -> None:
+def add_pods(node: Node) -> None:
     for number in range(PODS):
         node.claim(f"app-{number}", storage_class="standard")
         node.pod(f"app-{number}")
     node.kubectl("wait", "pods", "--all", "--for=condition=Ready", "--timeout=600s")
+
+
+def add_applications(node: Node) -> None:
+    add_pods(node)
     node.kubectl("create", "cronjob", "job", f"--image={TOOLBOX_IMAGE}", "--schedule=*/5 * * * *", "--", "true")
 
 
@@ -142,9 +154,9 @@ def compare_uploads(nodes: Sequence[Node]) -> None:
         node.pod("photos")
         node.kubectl("annotate", "pod/photos", "backup.skiff.dev/max-pause=1m")
         node.sh("photos", f"dd if=/dev/urandom of=/data/static bs=1000000 count={STATIC_MEGABYTES}; sleep 3")
-        node.host.write("/etc/password", "only for this benchmark", "0600")
+        node.host.write("/etc/password", PASSWORD, "0600")
         create = subcommand(node.host.run(node.skiff, "backup", "--help").stdout, "create")
-        command = str(node.skiff), "backup", *create, "--repository=/var/lib/repository", PASSWORD_FLAG
+        command = str(node.skiff), "backup", *create, f"--repository={REPOSITORY}", PASSWORD_FLAG
         results.append(read_after_uploads(node, "upload", command))
     restic = "restic", "--repo=/var/lib/plain", PASSWORD_FLAG
     nodes[-1].host.run(*restic, "init")
@@ -154,10 +166,46 @@ def compare_uploads(nodes: Sequence[Node]) -> None:
     )
 
 
+def measure_backup(node: Node) -> tuple[float, float]:
+    """Returns the CPU seconds of the command and of all other processes of the host, and the elapsed seconds."""
+    cpu_before, start_time = children_cpu_seconds() + node.totals()[0], time.monotonic()
+    node.host.run(node.skiff, "backup", "create", f"--repository={REPOSITORY}", PASSWORD_FLAG, timeout=600)
+    seconds = time.monotonic() - start_time
+    return children_cpu_seconds() + node.totals()[0] - cpu_before, seconds
+
+
+def compare_unchanged(nodes: Sequence[Node], rounds: int) -> None:
+    contents = {}
+    for node in nodes:
+        add_pods(node)
+        for volume in node.host.path(f"{DATA_DISK}/v").glob("pvc-*"):
+            contents[volume / "file"] = os.urandom(SMALL_VOLUME_BYTES)
+        node.host.write("/etc/password", PASSWORD, "0600")
+        create_repository(node.host.path(REPOSITORY), PASSWORD, SCRYPT_N, SCRYPT_R, SCRYPT_P)
+    assert len(contents) == PODS * len(nodes)
+    for file, content in contents.items():
+        file.write_bytes(content)
+    time.sleep(SETTLE_NS / 1e9 + 1)  # or the second backup would read the files again
+    for node in nodes:
+        measure_backup(node)
+    print(f"{'':52}{'baseline':>10}{'this':>10}{'ratio':>8}", flush=True)
+    compare(("unchanged backup of ten PVCs: CPU s", "  elapsed s"), nodes, measure_backup, rounds)
+    for file in contents:
+        file.unlink()
+    for node in nodes:
+        flags = f"--repository={REPOSITORY}", PASSWORD_FLAG, "--volumes-only", "--overwrite-volumes"
+        node.host.run(node.skiff, "restore", *flags, timeout=900)
+    for file, content in contents.items():
+        if file.read_bytes() != content:
+            raise RuntimeError(f"{file} differs after the restore")
+    print(f"restored and compared {len(contents)} volumes")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("baseline", type=Path, metavar="DIRECTORY", help="the other checkout")
-    parser.add_argument("--only", choices=("idle", "uploads"))
+    parser.add_argument("--only", choices=("idle", "uploads", "unchanged"))
+    parser.add_argument("--rounds", type=int, default=5, help="of unchanged")
     parser.add_argument("--minutes", type=float, default=20, help="of idle")
     args = parser.parse_args()
     baseline, this = args.baseline.resolve() / ".venv/bin/skiff", Path(sys.executable).with_name("skiff")
@@ -165,9 +213,13 @@ def main() -> None:
         parser.error(f"{baseline} does not exist; run `make setup` in that checkout")
     if os.geteuid() != 0:
         parser.error("whole nodes need root")
-    with started([baseline, this] if args.only == "uploads" else [baseline, this, this]) as nodes:
-        if args.only != "uploads":
-            add_applications(nodes[2])
-            compare_idle(nodes, 60 * args.minutes)
-        if args.only != "idle":
-            compare_uploads(nodes[:2])
+    if args.only != "unchanged":
+        with started([baseline, this] if args.only == "uploads" else [baseline, this, this]) as nodes:
+            if args.only != "uploads":
+                add_applications(nodes[2])
+                compare_idle(nodes, 60 * args.minutes)
+            if args.only != "idle":
+                compare_uploads(nodes[:2])
+    if args.only in (None, "unchanged"):
+        with started([baseline, this]) as nodes:
+            compare_unchanged(nodes, args.rounds)

@@ -2,6 +2,7 @@
 
 It has 148 CRDs, 60 Helm releases with ten revisions each, and 25 simulated operators with 300 watches. This checkout,
 upstream and the baseline run at the same time, each on an ext4 filesystem of its own. There are no nodes.
+`helm list` runs --rounds times, and everything else once.
 Memory is the anonymous memory of the datastore, the apiserver, the controller manager and the scheduler.
 """
 
@@ -163,7 +164,12 @@ def print_results(sides: Mapping[str, Side]) -> None:
 def main() -> None:
     parser = comparison.argument_parser(__doc__, rounds=5)
     parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="another version of skiff, with its .venv")
-    parser.add_argument("--seconds", type=float, default=120, help="the length of the sample")
+    parser.add_argument(
+        "--seconds",
+        type=float,
+        default=300,
+        help="the length of the sample; a shorter one can miss work that is done every five minutes, such as compaction",
+    )
     args = parser.parse_args()
     baseline = args.baseline and args.baseline.resolve() / ".venv/bin/python"
     if baseline and not baseline.exists():

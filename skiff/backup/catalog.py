@@ -1,8 +1,8 @@
 """One node's part of a backup, as that node describes it. Pure.
 
-A part has a restic snapshot of each volume, and another if changes were captured. It shares the snapshot of an unchanged
-volume with the part before it. Its last snapshot has cluster.tar and an OCI layout of images, and describes the others
-in its tags. A restore reads those only where there is no manifest.
+A part has a restic snapshot of each volume, and another if changes were captured. It shares the snapshot of an
+unchanged volume with the part before it. Its last snapshot has cluster.tar and an OCI layout of images, and describes
+the others in its tags. A restore reads those only where there is no manifest.
 """
 
 import re

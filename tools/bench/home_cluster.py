@@ -168,7 +168,7 @@ def main() -> None:
         "--seconds",
         type=float,
         default=300,
-        help="the length of the sample; a shorter one can miss work that is done every five minutes, such as compaction",
+        help="the length of the sample; a shorter one can miss what runs every five minutes, such as compaction",
     )
     args = parser.parse_args()
     baseline = args.baseline and args.baseline.resolve() / ".venv/bin/python"

@@ -29,7 +29,8 @@ MIN_OBJECT_BYTES = 500
 #: Most fields are strings, and few have a validation rule.
 FIELDS: list[Obj] = [
     *[{"type": "string"}] * 40,
-    *[{"type": "boolean"}, {"type": "integer", "format": "int32", "minimum": 0}] * 10,
+    *[{"type": "boolean"}] * 10,
+    *[{"type": "integer", "format": "int32", "minimum": 0}] * 10,
     *[{"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "atomic"}] * 10,
     *[{"type": "object", "additionalProperties": {"type": "string"}}] * 5,
     *[{"type": "string", "enum": ["Always", "Never"], "default": "Always"}] * 5,

@@ -264,6 +264,7 @@ def test_inconsistent_backups_are_marked_and_expire_no_consistent_one(
     node.cluster.set_schedule(keep=1)
     node.back_up()
     expected, journal = describe(node.a), node.a / "journal"
+    journal.touch()  # restic does not read an unchanged volume
     while_read(monkeypatch, lambda: journal.unlink(missing_ok=True), journal.touch, error="journal: vanished")
     for limit, code in (("1ns", 3), ("0", 0)):
         node.pods = [pod("data", namespace="a", max_pause=limit)]

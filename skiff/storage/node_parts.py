@@ -1,7 +1,7 @@
 """Has one node write its part of a backup, and checks that it has arrived."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -108,7 +108,8 @@ class PartWriter:
         if self.schedule and not worker:
             await self._share_credentials(agent, self.schedule)
         earlier = await asyncio.to_thread(self._prepare, worker) if worker else in_main
-        outcome = await self._upload(agent, worker)
+        reusable = self.writer.reusable(worker, part.node, self.request.incarnation)
+        outcome = await self._upload(agent, worker, reusable)
         part.problems += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.problems]
         part.warnings += [f"node {part.node}: {printable(message)[:1000]}" for message in outcome.warnings]
         request = self.request_for(part.node)
@@ -116,7 +117,7 @@ class PartWriter:
             saved.excluded not in ((), request.excluded_from(name)) for name, saved in outcome.backup.stored.items()
         ):
             raise CommandError("it has left out directories that are not excluded")
-        part.backup = await asyncio.to_thread(self.writer.accept, worker, outcome.backup, earlier)
+        part.backup = await asyncio.to_thread(self.writer.accept, worker, outcome.backup, earlier, reusable)
 
     def _prepare(self, worker: str) -> set[str]:
         prepare = partial(self.writer.prepare, worker, self.interval)
@@ -129,9 +130,9 @@ class PartWriter:
         if not (await schedule.require(self.cluster, planned.metadata.name)).spec.suspend:
             await agent.call(NodeBackups.store_schedule, planned.metadata.name, entry)
 
-    async def _upload(self, agent: Agent, worker: str) -> Outcome:
+    async def _upload(self, agent: Agent, worker: str, reusable: Mapping[str, str]) -> Outcome:
         restic = self.writer.repository.restic(worker)
-        request = replace(self.request_for(agent.node), reads_all=worker in self.writer.repaired)
+        request = replace(self.request_for(agent.node), reads_all=worker in self.writer.repaired, reusable=reusable)
         # Another control-plane node has the credentials, but it need not have the disk.
         if worker or (agent.node != self.cluster.node_name and restic.access.directory()):
             async with relay(agent, restic, f"{RUN_TAG}={request.run}"):

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 import msgspec
 
 from apimachinery import Obj
+from component_base.suggested_commands import shell_command
 from contracts import storage_operations
 from contracts.storage_operations import SHARED_WITH_ANNOTATION, ClusterBackupSchedule
 from diagnostics.client import resource_path
@@ -82,9 +83,13 @@ def _workers_with_credentials(schedules: Sequence[ClusterBackupSchedule], nodes:
         shared = schedule.listed(planned, SHARED_WITH_ANNOTATION)
         workers = [name_of(node) for node in nodes if node["metadata"]["uid"] in shared]
         if workers and not planned.spec.suspend:
+            name = planned.metadata.name
+            # Only a coordinator of that commit removes the annotation, and restoring an old backup can bring it back.
+            forget = shell_command("kubectl annotate clusterbackupschedule", name, f"{SHARED_WITH_ANNOTATION}-")
             yield (
-                f"these workers still use the storage credentials of the backup schedule {planned.metadata.name}: "
-                f"{', '.join(workers)}; run `skiff backup schedule run` of commit {COMMIT}, and fix what it reports"
+                f"these workers still use the storage credentials of the backup schedule {name}: "
+                f"{', '.join(workers)}; run `skiff backup schedule run` of commit {COMMIT}, and fix what it reports. "
+                f"If the control plane already runs a later version, rotate those credentials and run `{forget}`"
             )
 
 

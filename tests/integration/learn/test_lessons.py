@@ -222,7 +222,7 @@ def test_unreadable_state_counts_as_unmet_goal(cluster: Cluster) -> None:
     assert lesson_env.lesson.run_check(lesson_env.learner_client)[1]
 
 
-#: `make test` runs the other solutions of one lesson.
+#: CI runs the other solutions of one lesson.
 VARIANTS = [
     pytest.param(
         name, variant, is_right, id=f"{name}: {variant.name}", marks=[pytest.mark.long] * (name != "quiet-shop")

@@ -184,6 +184,13 @@ def test_what_needs_no_deleted_code_is_no_obstacle(site: FakeNode) -> None:
     assert obstacles(site) == []
 
 
+def test_workers_that_a_restored_schedule_lists_have_a_remedy_without_the_oldest_version(site: FakeNode) -> None:
+    add_obstacle(site, "schedule default: w")
+    assert site.back_up() == []
+    [obstacle] = obstacles(site)
+    assert f"`kubectl annotate clusterbackupschedule default {SHARED_WITH_ANNOTATION}-`" in obstacle
+
+
 async def test_an_upgrade_of_all_nodes_is_rejected_but_no_reboot(
     site: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,8 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-requirements=(requirements/runtime.txt)
-[[ ${1:-} == runtime ]] || requirements+=(requirements/dev.txt)
+# Sandboxed components run as other users, and would need their own copies of packages that they cannot read.
+umask go+rx
 
 # Distributions build their Python with profile optimisation: it runs about a fifth faster than one built from source
 # as it comes, which pyenv puts first on PATH.
@@ -31,43 +31,9 @@ if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
 fi
 if ! bash deploy/setup/check-environment.sh; then
   [[ ! -e .venv ]] || echo "setup: .venv is incomplete, or was built for another Python or directory; rebuilding it"
-  "$python" -m venv --clear .venv
+  "$python" -m venv --clear --without-pip .venv
 fi
 
-install() {
-  .venv/bin/python -m pip install --disable-pip-version-check --no-deps --no-compile "$@" 2>&1
-}
-
-# Condenses pip's normal output into progress lines, and passes everything else through.
-total=$(cat "${requirements[@]}" | grep -o '^[^ #]*==' | sort -u | wc -l)
-progress() {
-  local line count=0
-  while IFS= read -r line; do
-    case $line in
-      Collecting\ * | Processing\ *)
-        count=$((count + 1))
-        ((count % 25)) || echo "setup: $count of $total packages fetched"
-        ;;
-      Installing\ collected*) echo "setup: unpacking them" ;;
-      '' | ' '* | Looking\ in* | Requirement\ already* | Ignoring* | Downloading* | Using\ cached* | Successfully* | WARNING:\ Location*) ;;
-      *) echo "$line" ;;
-    esac
-  done
-}
-
-echo "setup: installing $total Python packages into .venv"
-# The requirements are complete, so nothing is resolved: what somebody releases tomorrow changes nothing here.
-install --require-hashes "${requirements[@]/#/--requirement=}" | progress
-# A package of 17,000 files, of which setup.py reads one: it is read as a wheel, without unpacking it.
-wheels=$(mktemp -d)
-trap 'rm -rf "$wheels"' EXIT
-.venv/bin/python -m pip download --quiet --disable-pip-version-check --no-deps --require-hashes --dest "$wheels" \
-  -r requirements/build.txt 2>&1 | progress
-install --quiet --no-index "$wheels"/setuptools-*.whl
-PYTHONPATH=$(echo "$wheels"/kubernetes_validate-*.whl) install --quiet --no-build-isolation -e . | progress
-# pip's scripts would only say "No module named skiff" after an upgrade of the system's Python.
-.venv/bin/python deploy/setup/guard_scripts.py .venv/bin/skiff .venv/bin/skiffctl
-.venv/bin/python -m compileall -q -j 0 -x '^\./build/|/tests/|/site-packages/(pip|setuptools)/' .
-touch .venv/.runtime
-[[ ${1:-} == runtime ]] || touch .venv/.ready
-echo "setup: .venv ready"
+# pip and setuptools run several times, and would otherwise be compiled each time.
+unset PYTHONDONTWRITEBYTECODE
+exec .venv/bin/python deploy/setup/install_packages.py "$@"

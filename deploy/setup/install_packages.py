@@ -185,7 +185,9 @@ def install_all(requirements: Sequence[str], work: Path, reinstall: bool) -> Non
     installer.install("--no-index", *work.glob("setuptools-*.whl"))
 
     say("compiling the packages, and installing skiff")
-    with compiling(find_sources(SITE_PACKAGES, NOT_COMPILED_PACKAGES), cores):
+    # The module that finds the project is replaced meanwhile, and is compiled when Python next starts.
+    sources = [name for name in find_sources(SITE_PACKAGES, NOT_COMPILED_PACKAGES) if "/__editable__" not in name]
+    with compiling(sources, cores):
         (schemas,) = work.glob("kubernetes_validate-*.whl")
         project = "--quiet", "--no-index", "--no-build-isolation", "--force-reinstall", "--editable=."
         installer.install(*project, PYTHONPATH=str(schemas))

@@ -36,4 +36,4 @@ fi
 
 # pip and setuptools run several times, and would otherwise be compiled each time.
 unset PYTHONDONTWRITEBYTECODE
-exec .venv/bin/python deploy/setup/install_packages.py "$@"
+exec env -u PYTHONSAFEPATH .venv/bin/python deploy/setup/install_packages.py "$@"

@@ -9,6 +9,8 @@ to the baseline.
 - help: the CPU time of `skiff --help`, and of completing a command's name.
 - helm (needs helm): `helm list -A` with 600 revisions, and the memory of a controller manager that starts with them.
 - idle (as root): all components of `skiff up` in a network namespace, before and after a request for the dashboard.
+- install (as root): from a new clone of each side's last commit and empty caches to the first Ready pod, without apt.
+  The CPU time includes the node's components.
 - node (as root): an idle node with scheduled backups and, if it has them, notifications. It includes the supervisor
   and short-lived processes, sampled over one interval of the health checks.
 """
@@ -234,12 +236,49 @@ def compare_node(pythons: Sequence[Path], rounds: int) -> None:
     compare([*titles, "node: % of a core"], pythons, measure_node, max(1, rounds // 3))
 
 
+def measure_install(python: Path) -> list[float]:
+    """Runs the steps of `make up` but apt. Returns the wall and CPU seconds to the first pod, and those for `.venv`."""
+    with Cluster.temporary("bench") as cluster:
+        directory = cluster.directory.parent
+        clone, commands = directory / "clone", directory / "bin"
+        subprocess.run(["git", "clone", "--quiet", "-c", "advice.detachedHead=0", python.parents[2], clone], check=True)
+        caches = {name: str(directory / "cache") for name in ("XDG_CACHE_HOME", "PIP_CACHE_DIR", "UV_CACHE_DIR")}
+        cluster.environment |= caches
+        os.sync()  # the other side's files are not written at this side's expense
+        start, cpu_before = time.monotonic(), helm_releases.children_cpu_seconds()
+
+        def elapsed() -> list[float]:
+            return [time.monotonic() - start, helm_releases.children_cpu_seconds() - cpu_before]
+
+        # This runs outside of the test host, which cannot reach a package index.
+        environment = os.environ | caches | {"PATH": f"{commands}:{os.environ['PATH']}"}
+        subprocess.check_output(["make", "link", f"BINDIR={commands}"], cwd=clone, env=environment)
+        for_venv = elapsed()
+        skiff, skiffctl = clone / ".venv/bin/skiff", clone / ".venv/bin/skiffctl"
+        flags = f"--state-dir={cluster.directory}", f"--node-ip={NODE_IP}", "--no-kubeconfig", cluster.cgroup_flag
+        cluster.run(skiff, "up", *flags, cwd=clone, timeout=400)
+        cluster.run(skiffctl, "apply", "--filename=deploy/samples/hello.yaml", cwd=clone)
+        cluster.run(skiffctl, "wait", "deployment/hello", "--for=jsonpath={.status.readyReplicas}", "--timeout=100s")
+        wall, cpu = elapsed()
+        supervisor = int((cluster.directory / "run/supervisor.pid").read_text())
+        return [wall, cpu + tree_ticks(supervisor) / os.sysconf("SC_CLK_TCK"), *for_venv]
+
+
+def compare_install(pythons: Sequence[Path], rounds: int) -> None:
+    if os.geteuid() != 0:
+        sys.exit("install was not measured: a whole cluster needs root")
+    titles = "from a clone to the first pod: s", "  CPU s", "  of these, building .venv: s", "    CPU s"
+    compare(titles, pythons, measure_install, max(1, rounds // 2))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--baseline", type=Path, required=True, metavar="DIRECTORY", help="the other checkout")
-    parser.add_argument("--only", choices=("creates", "fixture", "help", "helm", "idle", "node"))
+    parser.add_argument("--only", choices=("creates", "fixture", "help", "helm", "idle", "install", "node"))
     parser.add_argument("--cases", nargs="+", choices=creates.CASES, default=list(creates.CASES), help="of creates")
-    parser.add_argument("--rounds", type=int, default=5, help="of creates; fixture runs 3 times as many, idle a third")
+    parser.add_argument(
+        "--rounds", type=int, default=5, help="of creates; fixture: 3 times as many, install: half, idle: a third"
+    )
     args = parser.parse_args()
     baseline = args.baseline.resolve() / ".venv/bin/python"
     if not baseline.exists():
@@ -251,6 +290,7 @@ def main() -> None:
         "help": compare_help,
         "helm": compare_helm,
         "idle": compare_idle,
+        "install": compare_install,
         "node": compare_node,
     }
     for name in [args.only] if args.only else parts:

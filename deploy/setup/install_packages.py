@@ -25,7 +25,7 @@ VENV = Path(sys.prefix)
 SITE_PACKAGES = Path(sysconfig.get_path("purelib"))
 PIP = sys.executable, "-m", "pip", "--disable-pip-version-check"
 PIP_SCRIPT = '#!/bin/sh\nexec "$(dirname "$0")/python" -m pip "$@"\n'
-#: Exists while packages are being changed. Without it, a package that has only some of its files would count as installed.
+#: Exists while packages are being changed, since one that has only some of its files would count as installed.
 UNFINISHED = VENV / ".unfinished"
 #: Output of pip and uv that is neither progress nor a problem.
 NOISE = re.compile(
@@ -99,7 +99,7 @@ class Installer:
     """Installs packages without their dependencies: with uv until it fails once, and otherwise with pip."""
 
     def __init__(self, cache: Path, reinstall: bool) -> None:
-        """Fetches uv. `cache` is an empty directory for it, and `reinstall` also replaces what seems to be installed."""
+        """Fetches uv. `cache` is a new directory for it, and `reinstall` also replaces what seems to be installed."""
         self._flags = ["--no-deps", *(["--force-reinstall"] if reinstall else [])]
         self._uv: list[str | Path] = []
         self._uv_environment: dict[str, str] = {}

@@ -38,6 +38,8 @@ setup: .venv/.ready   ## .venv, Python dependencies and (as root on Debian or Ub
 # An upgrade of the system's Python, or a moved clone, breaks .venv without changing a file's timestamp.
 BROKEN_VENV := $(shell bash deploy/setup/check-environment.sh || echo broken-venv)
 
+# The tests of the installation run the uv that it leaves in .venv.
+.venv/.ready: requirements/uv.txt deploy/setup/install_packages.py
 .venv/.ready: $(BROKEN_VENV) requirements/build.txt requirements/runtime.txt requirements/dev.txt pyproject.toml
 	@bash deploy/setup/python-environment.sh
 

@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from importlib.util import cache_from_source
+from importlib.util import cache_from_source, find_spec
 from pathlib import Path
 
 import pytest
@@ -65,6 +65,14 @@ class Clone:
     def prepare_project(self) -> None:
         files = {"skiff.pth": f"{self.path}\n", "skiff_cluster-1.0.dist-info/entry_points.txt": ENTRY_POINTS}
         write_wheel(self.path / "dist", "skiff-cluster", "1.0", files)
+
+    def share_pip(self) -> None:
+        """Creates .venv with the pip of these tests. A new pip would spend most of a test on compiling itself."""
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", self.path / ".venv"], check=True)
+        (self.site_packages / "clone.pth").write_text(str(self.path))  # keeps the script from rebuilding it
+        pip = find_spec("pip")
+        assert pip is not None
+        (self.site_packages / "pip").symlink_to(Path(str(pip.origin)).parent)
 
     def publish(self, name: str, version: str, files: Mapping[str, str]) -> Path:
         return write_wheel(self.packages / name, name, version, files)
@@ -119,7 +127,9 @@ class Clone:
 def clone(tmp_path: Path) -> Clone:
     if not UV.exists():
         pytest.skip("this environment has no uv; deploy/setup/python-environment.sh adds it where it can")
-    return Clone.create(tmp_path)
+    clone = Clone.create(tmp_path)
+    clone.share_pip()
+    return clone
 
 
 @pytest.fixture
@@ -134,6 +144,7 @@ def only(url: str) -> dict[str, str]:
 
 
 def test_a_new_environment_is_complete_and_readable_for_all_users(clone: Clone, index: Index) -> None:
+    shutil.rmtree(clone.path / ".venv")
     clone.install(**only(index.url), PYTHONDONTWRITEBYTECODE="1")
 
     assert index.clients("library") == {"uv"}
@@ -162,7 +173,8 @@ def test_extra_indexes_add_packages_and_their_own_builds_do_no_harm(clone: Clone
     write_wheel(extra / "library", "library", "1.0", {"library.py": "VALUE = 'another build'"})
     shutil.move(clone.packages / "stable", extra)
     clone.publish("stable", "0.9", {})
-    clone.install(**only(index.url), PIP_EXTRA_INDEX_URL=f"{index.url}missing/ {extra.as_uri()}")
+    with serve_index(extra) as other:
+        clone.install(**only(index.url), PIP_EXTRA_INDEX_URL=f"{index.url}missing/ {other.url}")
     assert (clone.installer("stable"), clone.library_version()) == ("uv", "1.0")
 
 

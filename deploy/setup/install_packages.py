@@ -125,7 +125,8 @@ class Installer:
         """Runs `pip install` or its equivalent with additional environment variables. Raises CalledProcessError."""
         if self._uv:
             try:
-                run([*self._uv, *arguments], self._uv_environment | variables)
+                added = [argument for argument in arguments if argument not in self._uv]  # uv rejects repeated flags
+                run([*self._uv, *added], self._uv_environment | variables)
                 return
             except subprocess.CalledProcessError as error:
                 say(f"using pip instead of uv, which exited with status {error.returncode}")

@@ -103,12 +103,13 @@ class Clone:
         # The umask is that of hardened hosts.
         return subprocess.run(command, cwd=self.path, env=environment, umask=0o077, capture_output=True, text=True)
 
-    def install(self, **variables: str) -> str:
-        """Builds the runtime environment, checks that it works, and returns the output."""
+    def install(self, installer: str = "uv", /, **variables: str) -> str:
+        """Builds the runtime environment, checks that it works and who did the last step, and returns the output."""
         result = self.run("runtime", **variables)
         assert result.returncode == 0, result.stdout + result.stderr
         assert (self.path / ".venv/.runtime").exists()
         assert self.library_version()
+        assert self.installer("skiff_cluster") == installer, result.stdout
         return result.stdout + result.stderr
 
     def library_version(self) -> str:
@@ -228,8 +229,8 @@ def test_a_proxy(clone: Clone, index: Index, variable: str) -> None:
 
 def test_an_index_that_a_constraints_file_names_is_left_to_pip(clone: Clone, index: Index) -> None:
     clone.configure("constraints.txt", f"--index-url {index.url}\n")
-    output = clone.install(PIP_CONFIG_FILE=os.devnull, PIP_CONSTRAINT=str(clone.home / "constraints.txt"))
-    assert "using pip instead of uv" in output
+    output = clone.install("pip", PIP_CONFIG_FILE=os.devnull, PIP_CONSTRAINT=str(clone.home / "constraints.txt"))
+    assert "constraints.txt contains options for pip" in output
     assert index.clients("library") == {"pip"}
 
 
@@ -267,13 +268,13 @@ def test_a_package_without_a_hash_is_rejected(clone: Clone, index: Index) -> Non
 @pytest.mark.parametrize("executable", ["#!/no/such/loader\n", "#!/bin/sh\nkill -ILL $$\n"], ids=["exec", "crash"])
 def test_pip_does_the_work_if_uv_cannot_run(clone: Clone, index: Index, executable: str) -> None:
     clone.publish_uv(executable)
-    assert clone.install(**only(index.url)).count("using pip instead of uv") == 1
+    assert clone.install("pip", **only(index.url)).count("using pip instead of uv") == 1
     assert clone.installer() == "pip"
 
 
 def test_an_environment_of_pip_is_updated_in_place(clone: Clone, index: Index) -> None:
     shutil.move(clone.packages / "uv", clone.home)
-    clone.install(**only(index.url))
+    clone.install("pip", **only(index.url))
     shutil.move(clone.home / "uv", clone.packages)
     clone.publish_library("2.0")
 

@@ -6,6 +6,7 @@ uv, which installs the rest several times faster. Whatever uv cannot do, pip doe
 
 import ensurepip
 import importlib
+import json
 import os
 import re
 import shutil
@@ -121,12 +122,12 @@ class Installer:
     def _pip(self) -> list[str]:
         return [*PIP, "install", "--no-compile", "--progress-bar=off", *self._flags]
 
-    def install(self, *arguments: str | Path, **variables: str) -> None:
-        """Runs `pip install` or its equivalent with additional environment variables. Raises CalledProcessError."""
+    def install(self, *arguments: str | Path) -> None:
+        """Runs `pip install` or its equivalent. Raises CalledProcessError."""
         if self._uv:
             try:
                 added = [argument for argument in arguments if argument not in self._uv]  # uv rejects repeated flags
-                run([*self._uv, *added], self._uv_environment | variables)
+                run([*self._uv, *added], self._uv_environment)
                 return
             except subprocess.CalledProcessError as error:
                 say(f"using pip instead of uv, which exited with status {error.returncode}")
@@ -135,7 +136,7 @@ class Installer:
             finally:
                 (VENV / ".lock").unlink(missing_ok=True)  # uv lets all users write to it
             self._uv = []
-        run([*self._pip, *arguments], os.environ | variables)
+        run([*self._pip, *arguments])
 
 
 def find_sources(root: Path, excluded: Sequence[str]) -> list[str]:
@@ -167,6 +168,24 @@ def compiling(sources: Sequence[str], processes: int) -> Iterator[None]:
         yield
 
 
+def install_project(installer: Installer, work: Path) -> None:
+    """Installs the clone in editable mode. `work` contains the wheels of requirements/build.txt."""
+    # `install --editable` would run setuptools twice, the first time only for dependencies that are not wanted.
+    build = "import sys; from setuptools import build_meta; build_meta.build_editable(sys.argv[1])"  # PEP 660
+    (schemas,) = work.glob("kubernetes_validate-*.whl")
+    environment = os.environ | {"PYTHONPATH": str(schemas)}
+    built = subprocess.run([sys.executable, "-P", "-c", build, work], env=environment, capture_output=True, text=True)
+    if built.returncode:
+        print(built.stdout + built.stderr, flush=True)
+    built.check_returncode()
+    installer.install("--no-index", "--force-reinstall", *work.glob("skiff_cluster-*.whl"))
+    # `pip list` and `pip freeze` would otherwise name the temporary wheel instead of the clone (PEP 610).
+    for origin in SITE_PACKAGES.glob("skiff_cluster-*.dist-info/direct_url.json"):
+        origin.write_text(json.dumps({"url": Path.cwd().as_uri(), "dir_info": {"editable": True}}))
+    # The installers' scripts would only say "No module named skiff" after an upgrade of the system's Python.
+    run([sys.executable, "deploy/setup/guard_scripts.py", VENV / "bin/skiff", VENV / "bin/skiffctl"])
+
+
 def install_all(requirements: Sequence[str], work: Path, reinstall: bool) -> None:
     """Runs the steps. Most use one core or wait for the network, so each runs alongside another."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
@@ -189,11 +208,7 @@ def install_all(requirements: Sequence[str], work: Path, reinstall: bool) -> Non
     # The module that finds the project is replaced meanwhile, and is compiled when Python next starts.
     sources = [name for name in find_sources(SITE_PACKAGES, NOT_COMPILED_PACKAGES) if "/__editable__" not in name]
     with compiling(sources, cores):
-        (schemas,) = work.glob("kubernetes_validate-*.whl")
-        project = "--quiet", "--no-index", "--no-build-isolation", "--force-reinstall", "--editable=."
-        installer.install(*project, PYTHONPATH=str(schemas))
-    # The installers' scripts would only say "No module named skiff" after an upgrade of the system's Python.
-    run([sys.executable, "deploy/setup/guard_scripts.py", VENV / "bin/skiff", VENV / "bin/skiffctl"])
+        install_project(installer, work)
 
 
 def main() -> None:

@@ -57,7 +57,8 @@ def _set_sources(environment: dict[str, str], options: Values) -> None:
         return
     # uv takes a version from the first index that has it, and asks its default index last. pip's main index goes first,
     # since extra ones such as Raspberry Pi OS's piwheels have their own builds. The hashes make any order safe.
-    *first, last = options.index_url, *options.extra_index_urls
+    indexes: list[str] = [options.index_url, *options.extra_index_urls]
+    *first, last = indexes
     environment["UV_INDEX_STRATEGY"] = "unsafe-first-match"
     environment["UV_DEFAULT_INDEX"] = last
     if first:

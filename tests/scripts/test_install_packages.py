@@ -25,7 +25,6 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 UV = Path(sys.executable).with_name("uv")
 SCRIPT = "bash", "deploy/setup/python-environment.sh"
-PYPROJECT = '[build-system]\nrequires = []\nbuild-backend = "setuptools"\n'
 #: Stands in for setuptools. Like setup.py, it needs the package with the schemas.
 BACKEND = """
 import os, shutil, kubernetes_validate
@@ -33,7 +32,6 @@ def build_editable(wheel_directory, config_settings=None, metadata_directory=Non
     (name,) = os.listdir("dist")
     shutil.copy(f"dist/{name}", wheel_directory)
     return name
-build_wheel = build_editable
 """
 ENTRY_POINTS = "[console_scripts]\nskiff = skiff:main\nskiffctl = skiff:main\n"
 
@@ -51,14 +49,13 @@ class Clone:
         shutil.copytree(ROOT / "deploy/setup", clone.path / "deploy/setup")
         for made in (clone.home, clone.path / "requirements", clone.path / "skiff"):
             made.mkdir()
-        (clone.path / "pyproject.toml").write_text(PYPROJECT)
         (clone.path / "skiff/__init__.py").write_text("def main():\n    import library\n    print(library.VALUE)\n")
         (clone.path / "skiff/rarely_used.py").touch()
         clone.prepare_project()
         clone.publish_uv(f'#!/bin/sh\nexec "{UV}" "$@"\n')
         clone.publish_library("1.0")
         clone.require("dev", clone.publish("linter", "1.0", {"linter.py": ""}))
-        backend = clone.publish("setuptools", "99", {"setuptools.py": BACKEND})
+        backend = clone.publish("setuptools", "99", {"setuptools/__init__.py": "", "setuptools/build_meta.py": BACKEND})
         clone.require("build", backend, clone.publish("kubernetes-validate", "1.0", {"kubernetes_validate.py": ""}))
         return clone
 
@@ -158,7 +155,7 @@ def test_a_new_environment_is_complete_and_readable_for_all_users(clone: Clone, 
     assert not (clone.home / ".cache/uv").exists()
     assert not (clone.path / ".venv/.ready").exists()
     assert "sudo make up" in (clone.path / ".venv/bin/skiff").read_text()
-    subprocess.run([clone.path / ".venv/bin/pip", "check"], check=True)
+    assert str(clone.path) in subprocess.check_output([clone.path / ".venv/bin/pip", "list", "--editable"], text=True)
 
 
 def test_the_configuration_files_apply_in_the_order_of_pip(clone: Clone, index: Index) -> None:

@@ -219,10 +219,10 @@ def measure_install(python: Path) -> list[float]:
         caches = {name: str(directory / "cache") for name in ("XDG_CACHE_HOME", "PIP_CACHE_DIR", "UV_CACHE_DIR")}
         cluster.environment |= caches
         os.sync()  # the other side's files are not written at this side's expense
-        start, cpu_before = time.monotonic(), helm_releases.children_cpu_seconds()
+        start, cpu_before = time.monotonic(), comparison.children_cpu_seconds()
 
         def elapsed() -> list[float]:
-            return [time.monotonic() - start, helm_releases.children_cpu_seconds() - cpu_before]
+            return [time.monotonic() - start, comparison.children_cpu_seconds() - cpu_before]
 
         # This runs outside of the test host, which cannot reach a package index.
         environment = os.environ | caches | {"PATH": f"{commands}:{os.environ['PATH']}"}

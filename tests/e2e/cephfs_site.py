@@ -12,7 +12,7 @@ import yaml
 from apimachinery import Obj
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import is_ready
-from tests.e2e.test_csi_drivers import containers, copy_with_libraries
+from tests.e2e.driver_images import containers, copy_with_libraries
 from tests.networks.topology import Topology
 from tests.support import ceph
 from tests.support.hosts.host import Host
@@ -26,7 +26,7 @@ IDLE = "trap exit TERM; until [ -e /tmp/exit ]; do sleep 1; done"
 _HOST_PATHS = {"/host": "/usr"} | {path: path for path in ("/lib", "/lib64") if os.path.isdir(path)}
 
 
-class Site:
+class CephCluster:
     """The control-plane node a and the worker b, which both run pods and mount the filesystem."""
 
     def __init__(self, topology: Topology) -> None:
@@ -95,7 +95,7 @@ class Site:
 class Application:
     """A namespace with the ReadWriteMany PVC `shared`, which is a directory of the same name in CephFS."""
 
-    site: Site
+    site: CephCluster
     name: str
 
     @property

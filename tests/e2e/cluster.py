@@ -36,6 +36,18 @@ TRANSIENT_ERRORS = (AssertionError, subprocess.SubprocessError, OSError, ValueEr
 #: The settings for conditions that run commands in a real cluster.
 eventually: Callable[..., Any] = partial(waiting.eventually, pause=0.25, retry_on=TRANSIENT_ERRORS)
 log = logging.getLogger(__name__)
+#: The processes of a control-plane node that runs pods.
+SERVICES = (
+    "etcd",
+    "apiserver",
+    "controller_manager",
+    "scheduler",
+    "containerd",
+    "cri_shim",
+    "kubelet",
+    "kube_proxy",
+    "cluster_dns",
+)
 KUBECTL_DIRECTORIES = ("/usr/lib/google-cloud-sdk/bin", "/usr/local/bin", "/usr/bin", "/snap/bin")
 
 

@@ -17,6 +17,8 @@ from tests.e2e.cluster import Cluster, Kubectl, describe_cluster, kubectls, need
 from tests.e2e.virtual_machine import Machine
 
 _numbers = itertools.count(1)
+#: On a module with the marker `incremental`: the name of its test that has failed.
+_FAILED_TEST = pytest.StashKey[str]()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -62,10 +64,20 @@ def namespace(newest: Kubectl, request: pytest.FixtureRequest) -> Iterator[str]:
     newest("delete", "namespace", name, "--wait=false")
 
 
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skips the rest of an `incremental` file after a failure. Unlike with -x, the other files still run."""
+    module = item.getparent(pytest.Module)
+    if module and _FAILED_TEST in module.stash:
+        pytest.skip(f"it builds on {module.stash[_FAILED_TEST]}, which has failed")
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     outcome = yield
     report = outcome.get_result()  # type: ignore[attr-defined]
+    module = item.getparent(pytest.Module)
+    if report.failed and module and item.get_closest_marker("incremental"):
+        module.stash.setdefault(_FAILED_TEST, item.name)
     cluster = getattr(item, "funcargs", {}).get("cluster")
     if report.failed and isinstance(cluster, Cluster):
         report.sections.append(("services", cluster.logs()))

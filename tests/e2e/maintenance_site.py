@@ -10,8 +10,10 @@ from dataclasses import dataclass
 
 from apimachinery import Obj
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from tests.e2e.test_disaster_recovery import TOOLS, kubectl, shell
-from tests.e2e.test_volume_transfers import POSTGRES, application
+from tests.e2e.applications import shell
+from tests.e2e.databases import TOOLS
+from tests.e2e.nodes import get, kubectl
+from tests.e2e.pgbench_cluster import POSTGRES_SERVER, postgres_application
 from tests.support.hosts.host import Host
 from tests.support.waiting import eventually
 
@@ -21,7 +23,7 @@ RECORD_STATE = "pg_controldata | sed -n 's/^Database cluster state: *//p' >> /da
 
 
 @dataclass
-class Site:
+class MaintainedCluster:
     nodes: list[Host]
     client: Host
 
@@ -30,11 +32,11 @@ class Site:
         return self.nodes[0]
 
     def deploy(self) -> None:
-        database = application(TOOLS, "400Mi")
+        database = postgres_application(TOOLS, "400Mi")
         del database["spec"]["volumeClaimTemplates"][1]
         pod = database["spec"]["template"]["spec"]
         postgres = pod["containers"][0]
-        postgres["command"][-1] = RECORD_STATE + POSTGRES
+        postgres["command"][-1] = RECORD_STATE + POSTGRES_SERVER
         postgres["volumeMounts"] = [m for m in postgres["volumeMounts"] if m["mountPath"] not in ("/ledger", "/mapped")]
         pod |= {"containers": [postgres], "terminationGracePeriodSeconds": 120}
         kubectl(self.first, "create", "-f-", stdin=json.dumps(database))
@@ -48,7 +50,7 @@ class Site:
         kubectl(self.first, "wait", "pod/app-0", "--for=condition=Ready", "--timeout=300s")
 
     def get(self, resource: str) -> Obj:
-        return json.loads(kubectl(self.first, "get", resource, "-ojson"))
+        return get(self.first, resource)
 
     def cordoned(self) -> list[str]:
         return [node["metadata"]["name"] for node in self.get("nodes")["items"] if node["spec"].get("unschedulable")]

@@ -24,8 +24,8 @@ from contracts.problems import INTERVAL_SECONDS, NODE_CONDITION
 from skiff.node.membership import node_versions
 from tests.browser.conftest import find_chromium
 from tests.e2e.cluster import ROOT, eventually
-from tests.e2e.test_dashboard import SCREENSHOTS, visit
-from tests.e2e.test_health import kubectl
+from tests.e2e.dashboard_pages import SCREENSHOTS, visit
+from tests.e2e.nodes import kubectl
 from tests.e2e.why_trial.manifests import claim, deployment, pod
 from tests.support.alert_receivers import Inbox, run_receivers
 from tests.support.hosts.host import Host
@@ -50,12 +50,12 @@ FAULTS = {
 
 
 @dataclass
-class Site:
+class AlertingCluster:
     nodes: list[Host]
     inbox: Inbox
 
     def kubectl(self, line: str, *objects: object) -> str:
-        return kubectl(self.nodes[0], *shlex.split(line), manifest="\n".join(map(json.dumps, objects)))
+        return kubectl(self.nodes[0], *shlex.split(line), stdin="\n".join(map(json.dumps, objects)))
 
     def deploy(self, name: str, node: str, script: str, namespace: str = "default", replicas: int = 1) -> None:
         mounts = {"/data": "pvc/photos"} if name == "photos" else {}
@@ -81,7 +81,7 @@ def titles(messages: list[str], type_: str) -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def running_site() -> Iterator[Site]:
+def running_site() -> Iterator[AlertingCluster]:
     with lan_hosts("10.89.95", "n1", "n2", "n3", "outside") as hosts, ExitStack() as stack:
         first, second, third, outside = hosts
         with outside.entered():
@@ -98,11 +98,11 @@ def running_site() -> Iterator[Site]:
         first.skiff("alerts", "set", *urls, f"--heartbeat-url=http://{inbox.web_address}/ping")
         print(second.skiff("alerts", "test").stdout, flush=True)
         assert titles(inbox.mails, "") == titles(inbox.posts, "") == ["[skiff] Test"]
-        yield Site(hosts[:3], inbox)
+        yield AlertingCluster(hosts[:3], inbox)
 
 
 @pytest.fixture
-def site(running_site: Site) -> Site:
+def site(running_site: AlertingCluster) -> AlertingCluster:
     running_site.inbox.mails.clear()
     running_site.inbox.posts.clear()
     return running_site
@@ -118,7 +118,7 @@ def sign_again(pki: Path, days: int) -> bytes:
     return signed.public_bytes(serialization.Encoding.PEM)
 
 
-def inject_faults(site: Site, directory: Path, repairs: ExitStack) -> None:
+def inject_faults(site: AlertingCluster, directory: Path, repairs: ExitStack) -> None:
     first, _, third = site.nodes
     pki = first.directory / "pki"
     site.deploy("crash", "n1", f"echo error: {CANARY} | tee /dev/termination-log; exit 3")
@@ -166,7 +166,7 @@ def inject_faults(site: Site, directory: Path, repairs: ExitStack) -> None:
     repairs.callback(third.skiff, "up")
 
 
-def check_dashboard(site: Site) -> None:
+def check_dashboard(site: AlertingCluster) -> None:
     token = site.kubectl("create token -n kube-system default").strip()  # it has the role `view`
     with site.nodes[0].entered(), sync_playwright() as playwright:
         browser = playwright.chromium.launch(
@@ -187,7 +187,7 @@ def test_prometheus_rules(tmp_path: Path) -> None:
     subprocess.run(["promtool", "test", "rules", tests], check=True)
 
 
-def test_ten_faults_are_sent_once_and_resolve(site: Site, tmp_path: Path, subtests: pytest.Subtests) -> None:
+def test_ten_faults_are_sent_once_and_resolve(site: AlertingCluster, tmp_path: Path, subtests: pytest.Subtests) -> None:
     first = site.nodes[0]
     with ExitStack() as repairs:
         inject_faults(site, tmp_path, repairs)
@@ -219,7 +219,7 @@ def test_ten_faults_are_sent_once_and_resolve(site: Site, tmp_path: Path, subtes
             assert titles([resolution], "Resolved")
 
 
-def test_half_an_hour_of_ordinary_work_sends_nothing(site: Site) -> None:
+def test_half_an_hour_of_ordinary_work_sends_nothing(site: AlertingCluster) -> None:
     start = time.monotonic()
     heartbeats = site.inbox.heartbeats
     site.kubectl(f"create cronjob tick --image={IMAGE} '--schedule=* * * * *' -- sleep 20")
@@ -237,7 +237,7 @@ def test_half_an_hour_of_ordinary_work_sends_nothing(site: Site) -> None:
     assert site.inbox.heartbeats - heartbeats >= 1800 / INTERVAL_SECONDS - 4, "the checks must have run"
 
 
-def test_lost_quorum_is_sent_without_the_api(site: Site) -> None:
+def test_lost_quorum_is_sent_without_the_api(site: AlertingCluster) -> None:
     for host in site.nodes[1:]:
         host.lose_power()
     site.await_messages("Problem", 1)

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import subprocess
 
+from tests.e2e.applications import account
 from tests.e2e.cluster import Kubectl, eventually, is_ready
 
 IMAGE = "skiff.local/toolbox:latest"
@@ -40,10 +41,6 @@ spec:
     command: [tail, /dev/zero]
     resources: {{limits: {{memory: 16Mi}}}}
 """
-
-
-def account(kubectl: Kubectl, namespace: str) -> None:
-    eventually(lambda: kubectl("get", "serviceaccount", "default", "-n", namespace), "the default account exists")
 
 
 def test_run_reads_typed_lines_and_cleans_up(kubectl: Kubectl, namespace: str) -> None:

@@ -1,6 +1,6 @@
 """A deleted namespace returns from a restic repository, with its volume.
 
-`make test SUITE=backup` has the longer cases.
+`make test SUITE=restores` has the longer cases.
 """
 
 from __future__ import annotations
@@ -14,40 +14,10 @@ from pathlib import Path
 import pytest
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
+from tests.e2e.applications import APPLICATION
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
 
 ENFORCE = "pod-security.kubernetes.io/enforce"
-APPLICATION = """
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {name: app}
-spec:
-  selector: {matchLabels: {app: app}}
-  persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}
-  template:
-    metadata:
-      labels: {app: app}
-      annotations:
-        backup.skiff.dev/pre-hook: cp /data/file /data/dump
-        backup.skiff.dev/post-hook: '["rm", "/data/dump"]'
-    spec:
-      terminationGracePeriodSeconds: 0
-      containers:
-        - name: app
-          image: TOOLBOX
-          command: [sleep, 1d]
-          envFrom: [{secretRef: {name: app}}]
-          volumeMounts: [{name: data, mountPath: /data}]
-  volumeClaimTemplates:
-    - metadata: {name: data}
-      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
----
-{apiVersion: v1, kind: Secret, metadata: {name: app}, stringData: {PASSWORD: hush}}
----
-{apiVersion: v1, kind: Service, metadata: {name: app}, spec: {selector: {app: app}, ports: [{port: 80}]}}
-""".replace("TOOLBOX", TOOLBOX_IMAGE)
-#: For `kubectl annotate`. Earlier versions do not pause a pod with hooks, so its restored volume would be held.
-WITHOUT_HOOKS = "backup.skiff.dev/pre-hook-", "backup.skiff.dev/post-hook-"
 
 
 def test_a_deleted_namespace_is_restored(cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""`make test SUITE=backup-manifests`: a restore returns what was asked for, from a directory and from S3.
+"""`make test SUITE=backups`: a restore returns what was asked for, from a directory and from S3.
 
 The tests share a cluster, and run in order. The application is on the worker, which cannot reach the storage.
 """
@@ -15,14 +15,23 @@ from pathlib import Path
 import pytest
 
 from skiff.node.config.settings import Layout
-from tests.e2e.test_cluster_backups import volume
-from tests.e2e.test_disaster_recovery import deploy_movable, join, kubectl, repository_flags, shell, skiff, start_s3
+from tests.e2e.applications import deploy_movable, shell
+from tests.e2e.backups import (
+    S3_SECRET,
+    backup_id,
+    listed_backups,
+    repository_flags,
+    s3_environment,
+    start_s3,
+    write_password,
+)
+from tests.e2e.nodes import get, join, kubectl, skiff, up, volume_of
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(2400)]
-CLAIM, SECRET = "w/data-app-0", "test-secret"
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.incremental, pytest.mark.timeout(2400)]
+CLAIM = "w/data-app-0"
 CHECKSUM = "cat /data/file /data/random 2>/dev/null | sha256sum"
 WAITING_HOOK = "backup.skiff.dev/pre-hook=touch /data/waiting; while [ -e /data/waiting ]; do sleep 1; done"
 FAST_CLOCK = """import runpy, time
@@ -33,7 +42,7 @@ on_both = pytest.mark.parametrize("schedule", ["nas", "offsite"])
 
 
 @dataclass
-class Lab:
+class TwoSchedules:
     a: Host
     worker: Host
     spare: Host
@@ -48,7 +57,7 @@ class Lab:
         return shell(self.a, CHECKSUM, "w")
 
     def record(self, output: str) -> str:
-        identifier = re.findall(r"backup (\w+) is in", output)[-1]
+        identifier = backup_id(output)
         self.ledger[identifier] = self.checksum()
         return identifier
 
@@ -56,7 +65,7 @@ class Lab:
         return self.record(skiff(self.a, "backup", "schedule", "run", f"--name={schedule}"))
 
     def listed(self, schedule: str) -> list[str]:
-        return re.findall(r"(?m)^[0-9a-f]{12}", skiff(self.a, "backup", "list", f"--schedule={schedule}"))
+        return listed_backups(self.a, f"--schedule={schedule}")
 
     def restore(self, *flags: str, code: int = 0) -> str:
         return skiff(self.a, "restore", f"--pvc={CLAIM}", "--overwrite-volumes", "--yes", *flags, code=code)
@@ -66,38 +75,36 @@ class Lab:
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
+def lab() -> Iterator[TwoSchedules]:
     with lan_hosts("10.89.61", "a", "w", "s3", "spare") as (a, worker, server, spare):
-        keys = {"AWS_ACCESS_KEY_ID": "test-key", "AWS_SECRET_ACCESS_KEY": SECRET, "NO_PROXY": server.address}
-        with pytest.MonkeyPatch.context() as patch:
-            for name, value in keys.items():
-                patch.setenv(name, value)
-            repositories = {"nas": str(a.directory.with_name("repository")), "offsite": start_s3(server)}
-        a.directory.with_name("password").write_text("correct horse")
+        keys = s3_environment(server)
+        with pytest.MonkeyPatch.context() as patch:  # the nodes get the keys only from the file
+            repositories = {"nas": str(a.directory.with_name("repository")), "offsite": start_s3(server, patch)}
+        write_password(a)
         a.directory.with_name("s3.env").write_text("".join(f"{name}={value}\n" for name, value in keys.items()))
         spare.environment |= keys
         worker.ip(f"route add blackhole {server.address}")
-        skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
+        up(a)
         join(a, worker)
         deploy_movable(a, worker)
-        yield Lab(a, worker, spare, repositories)
+        yield TwoSchedules(a, worker, spare, repositories)
 
 
 @on_both
-def test_a_worker_is_backed_up_without_credentials(lab: Lab, schedule: str) -> None:
+def test_a_worker_is_backed_up_without_credentials(lab: TwoSchedules, schedule: str) -> None:
     lab.write(f"january on {schedule}")
     flags = [*repository_flags(lab.a, lab.repositories[schedule]), f"--name={schedule}", "--keep=3"]
     flags += [f"--environment-file={lab.a.directory.with_name('s3.env')}", "--cron=0 3 29 2 *"]
     identifier = lab.record(skiff(lab.a, "backup", "schedule", "set", *flags))
     skiff(lab.a, "backup", "verify", identifier)
-    assert not any(re.search(f"{SECRET}|skiff-worker:", f.read_text()) for f in lab.worker.directory.glob("*.json"))
+    assert not any(re.search(f"{S3_SECRET}|skiff-worker:", f.read_text()) for f in lab.worker.directory.glob("*.json"))
     shown = json.loads(lab.a.skiff("backup", "show", identifier, "-ojson").stdout)
-    assert shown == json.loads(kubectl(lab.a, "get", "backupmanifest", identifier, "-ojson"))["spec"]
+    assert shown == get(lab.a, "backupmanifest", identifier)["spec"]
     [saved] = shown["volumes"]
-    assert (saved["claim"], saved["uid"], len(saved["snapshot"])) == (CLAIM, volume(lab.a, CLAIM).uid, 64)
+    assert (saved["claim"], saved["uid"], len(saved["snapshot"])) == (CLAIM, volume_of(lab.a, CLAIM).uid, 64)
 
 
-def test_the_first_backups_restore_after_21_generations(lab: Lab) -> None:
+def test_the_first_backups_restore_after_21_generations(lab: TwoSchedules) -> None:
     first = dict(lab.ledger)
     for _ in range(21):
         lab.a.skiff("volumes", "use", CLAIM, "--node=w", "--yes")
@@ -109,7 +116,7 @@ def test_the_first_backups_restore_after_21_generations(lab: Lab) -> None:
 
 
 @on_both
-def test_a_backup_with_a_fast_clock_does_not_stay_the_default(lab: Lab, schedule: str) -> None:
+def test_a_backup_with_a_fast_clock_does_not_stay_the_default(lab: TwoSchedules, schedule: str) -> None:
     command = sys.executable, "-c", FAST_CLOCK, "backup", "create", f"--schedule={schedule}"
     future = lab.record(lab.a.run(*command, timeout=600).stdout)
     assert "dated-in-future" in skiff(lab.a, "backup", "show", future)
@@ -134,10 +141,10 @@ def relay_variables(worker: Host) -> list[str]:
 
 
 @on_both
-def test_backups_survive_root_on_the_worker_and_a_prune(lab: Lab, schedule: str, tmp_path: Path) -> None:
+def test_backups_survive_root_on_the_worker_and_a_prune(lab: TwoSchedules, schedule: str, tmp_path: Path) -> None:
     lab.write("before the attack")
     lab.back_up(schedule)
-    before, name = lab.listed(schedule), volume(lab.a, CLAIM).name
+    before, name = lab.listed(schedule), volume_of(lab.a, CLAIM).name
     (tmp_path / name).mkdir()
     (tmp_path / name / "file").write_text("marker")
     lab.annotate(WAITING_HOOK)
@@ -146,7 +153,7 @@ def test_backups_survive_root_on_the_worker_and_a_prune(lab: Lab, schedule: str,
         variables = eventually(lambda: relay_variables(lab.worker), "restic runs", seconds=300, pause=0.05)
         restic = "env", f"--chdir={tmp_path}", *variables, "restic", "--no-cache"
         snapshots = json.loads(lab.worker.run(*restic, "snapshots", "--json").stdout)
-        runs = json.loads(kubectl(lab.a, "get", "clusterbackups", "-ojson"))["items"]
+        runs = get(lab.a, "clusterbackups")["items"]
         [run] = [item["metadata"]["uid"][-12:] for item in runs if item["status"]["phase"] == "Running"]
         for snapshot in snapshots[-2:]:
             tags = [f"--tag={tag}" for tag in (*snapshot["tags"], f"skiff-run={run}")]
@@ -162,7 +169,7 @@ def test_backups_survive_root_on_the_worker_and_a_prune(lab: Lab, schedule: str,
         assert lab.checksum() == lab.ledger[identifier]
 
 
-def test_a_stalled_worker_does_not_hold_up_the_others(lab: Lab) -> None:
+def test_a_stalled_worker_does_not_hold_up_the_others(lab: TwoSchedules) -> None:
     kubectl(lab.a, "patch", "clusterbackupschedule/nas", "--type=merge", '-p{"spec": {"suspend": true}}')
     skiff(lab.a, "backup", "schedule", "set", "--name=nas", "--every=5m")
     before = lab.listed("nas")
@@ -170,19 +177,19 @@ def test_a_stalled_worker_does_not_hold_up_the_others(lab: Lab) -> None:
     with ThreadPoolExecutor(1) as thread:
         backup = thread.submit(lab.back_up, "nas")
         words = "get", "clusterbackups", "-ojsonpath={.items[*].status.lateNodes}"
-        eventually(lambda: b'"w"' in kubectl(lab.a, *words), "the worker is late", seconds=400, pause=5)
+        eventually(lambda: '"w"' in kubectl(lab.a, *words), "the worker is late", seconds=400, pause=5)
         assert "node w has not finished in time" in skiff(lab.a, "backup", "show")
         shell(lab.a, "rm /data/waiting; echo released", "w")
         assert "missing" not in skiff(lab.a, "backup", "show", backup.result())
     assert lab.listed("nas")[:-2] == before[-2:], "the two count as one"
 
 
-def test_the_owner_chooses_after_a_pvc_was_created_again(lab: Lab) -> None:
-    tuesday, old = lab.write("tuesday"), volume(lab.a, CLAIM).name
+def test_the_owner_chooses_after_a_pvc_was_created_again(lab: TwoSchedules) -> None:
+    tuesday, old = lab.write("tuesday"), volume_of(lab.a, CLAIM).name
     kubectl(lab.a, "cordon", "a")
     kubectl(lab.a, "scale", "-nw", "statefulset/app", "--replicas=0")
     kubectl(lab.a, "delete", "-nw", "pvc/data-app-0")
-    eventually(lambda: old.encode() not in kubectl(lab.a, "get", "pv"), "the volume is deleted", pause=1)
+    eventually(lambda: old not in kubectl(lab.a, "get", "pv"), "the volume is deleted", pause=1)
     kubectl(lab.a, "scale", "-nw", "statefulset/app", "--replicas=1")
     empty = shell(lab.a, f"touch /data/file; {CHECKSUM}", "w")
     kubectl(lab.a, "uncordon", "a")
@@ -205,11 +212,11 @@ def test_the_owner_chooses_after_a_pvc_was_created_again(lab: Lab) -> None:
     assert lab.checksum() == tuesday, "the choice is not doubtful a second time"
 
 
-def test_a_failover_takes_the_replica_rather_than_a_newer_torn_backup(lab: Lab) -> None:
+def test_a_failover_takes_the_replica_rather_than_a_newer_torn_backup(lab: TwoSchedules) -> None:
     settings = "storage.skiff.dev/replicate=true", "storage.skiff.dev/replication-interval=24h"
     expected = lab.write("replicated")
     kubectl(lab.a, "annotate", "-nw", "pvc/data-app-0", *settings)
-    eventually(lambda: volume(lab.a, CLAIM).record.replica, "a replica", seconds=300, pause=2)
+    eventually(lambda: volume_of(lab.a, CLAIM).record.replica, "a replica", seconds=300, pause=2)
     lab.write("torn")
     lab.annotate("backup.skiff.dev/max-pause=0s")
     shell(lab.a, "setsid sh -c 'while sleep 0.1; do date >> /data/log; done' >/dev/null 2>&1 & echo started", "w")
@@ -222,12 +229,12 @@ def test_a_failover_takes_the_replica_rather_than_a_newer_torn_backup(lab: Lab) 
     assert lab.checksum() == expected
 
 
-def test_a_new_host_needs_only_the_repository_and_its_password(lab: Lab) -> None:
+def test_a_new_host_needs_only_the_repository_and_its_password(lab: TwoSchedules) -> None:
     skiff(lab.a, "node", "remove", "w", "--force")
     expected = lab.ledger[lab.back_up("offsite")]
     lab.a.lose_power()
     skiff(lab.spare, "restore", *repository_flags(lab.a, lab.repositories["offsite"]))
-    skiff(lab.spare, "up", "--no-kubeconfig", lab.spare.cgroup_flag)
+    up(lab.spare)
     assert shell(lab.spare, CHECKSUM, "w") == expected
     newest = skiff(lab.spare, "backup", "list").splitlines()[-1].split()[0]
     assert "restored copy" in skiff(lab.spare, "backup", "delete", newest, "--yes", code=1)

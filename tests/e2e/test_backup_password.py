@@ -1,4 +1,4 @@
-"""`make test SUITE=backup-password`: the password changes on S3, with two control-plane nodes and a worker."""
+"""`make test SUITE=backups`: the password changes on S3, with two control-plane nodes and a worker."""
 
 import json
 import subprocess
@@ -8,7 +8,9 @@ import pytest
 
 from skiff.backup import credentials, worker_passwords
 from skiff.node.config.settings import Layout
-from tests.e2e.test_disaster_recovery import deploy_movable, join, kubectl, shell, skiff, start_s3
+from tests.e2e.applications import deploy_movable, shell
+from tests.e2e.backups import start_s3
+from tests.e2e.nodes import get, join, kubectl, skiff, up
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 
@@ -31,13 +33,10 @@ def test_another_node_completes_a_killed_change_and_the_new_password_restores_ev
     hosts: list[Host], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a, b, worker, storage, spare = hosts
-    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test-key")
-    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
-    monkeypatch.setenv("NO_PROXY", storage.address)
-    location, old, new = start_s3(storage), a.directory.with_name("old"), a.directory.with_name("new")
+    location, old, new = start_s3(storage, monkeypatch), a.directory.with_name("old"), a.directory.with_name("new")
     old.write_text(OLD)
     new.write_text(NEW)
-    skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
+    up(a)
     join(a, b, "--control-plane")
     join(a, worker)
     deploy_movable(a, worker)
@@ -63,9 +62,9 @@ def test_another_node_completes_a_killed_change_and_the_new_password_restores_ev
         assert credentials.load(Layout.of(node.directory))["default"].access.password == NEW
         assert OLD not in Layout.of(node.directory).backup_credentials.read_text()
         assert "-password-marker" not in node.logs()
-    assert b"-password-marker" not in kubectl(a, "get", "clusterbackupschedules,clusterbackups", "-ojson")
+    assert "-password-marker" not in kubectl(a, "get", "clusterbackupschedules,clusterbackups", "-ojson")
     assert "saved" in skiff(a, "backup", "extract", "c/data-app-0", "file", "-")
-    before = json.loads(kubectl(a, "get", "backupmanifests", "-ojson"))["items"][0]["spec"]["id"]
+    before = get(a, "backupmanifests")["items"][0]["spec"]["id"]
     skiff(a, "backup", "schedule", "run")
 
     for host in (a, b, worker):
@@ -73,7 +72,7 @@ def test_another_node_completes_a_killed_change_and_the_new_password_restores_ev
     restore = "restore", f"--repository={location}", f"--snapshot={before}", "--node=a"
     assert "wrong password" in skiff(spare, *restore, f"--password-file={old}", code=1)
     skiff(spare, *restore, f"--password-file={new}")
-    skiff(spare, "up", "--no-kubeconfig", spare.cgroup_flag)
+    up(spare)
     assert "restored copy" in skiff(spare, *change, code=1)
     skiff(spare, "restore", "--resume")
     skiff(spare, "node", "remove", "b")

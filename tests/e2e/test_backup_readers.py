@@ -1,4 +1,4 @@
-"""`make test SUITE=backup-readers`: a backup that node b needs survives expiry and deletion on node a.
+"""`make test SUITE=backups`: a backup that node b needs survives expiry and deletion on node a.
 
 The tests share a cluster of these two control-plane nodes, and run in order. Its schedule keeps one backup.
 """
@@ -14,17 +14,19 @@ from typing import IO
 
 import pytest
 
-from tests.e2e.test_disaster_recovery import deploy, join, kubectl, repository_flags, shell, skiff
+from tests.e2e.applications import deploy, shell
+from tests.e2e.backups import backup_id, listed_backups, repository_flags, write_password
+from tests.e2e.nodes import join, kubectl, skiff, up
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.opt_in, pytest.mark.incremental, pytest.mark.timeout(1800)]
 CLAIM = "b/data-app-0"
 
 
 @dataclass
-class Lab:
+class ReaderAndWriter:
     a: Host
     b: Host
 
@@ -38,13 +40,10 @@ class Lab:
     def back_up(self) -> tuple[str, str]:
         """Returns the ID and the output."""
         output = skiff(self.a, "backup", "schedule", "run")
-        return re.findall(r"backup (\w+) is in", output)[-1], output
+        return backup_id(output), output
 
-    def listed(self) -> list[str]:
-        return re.findall(r"(?m)^[0-9a-f]{12}", skiff(self.a, "backup", "list"))
-
-    def leases(self) -> list[bytes]:
-        return re.findall(rb"skiff-backup-re\S+", kubectl(self.a, "get", "leases", "-nkube-system", "-oname"))
+    def leases(self) -> list[str]:
+        return re.findall(r"skiff-backup-re\S+", kubectl(self.a, "get", "leases", "-nkube-system", "-oname"))
 
     @contextmanager
     def running_on_b(self, *words: str) -> Iterator[IO[bytes]]:
@@ -58,18 +57,17 @@ class Lab:
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
+def lab() -> Iterator[ReaderAndWriter]:
     with lan_hosts("10.89.97", "a", "b") as (a, b):
-        a.directory.with_name("password").write_text("correct horse")
-        skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
+        write_password(a)
+        up(a)
         join(a, b, "--control-plane")
         deploy(a, b)
-        flags = repository_flags(a, a.directory.with_name("repository"))
-        skiff(a, "backup", "schedule", "set", *flags, "--keep=1", "--cron=0 3 29 2 *")
-        yield Lab(a, b)
+        skiff(a, "backup", "schedule", "set", *repository_flags(a), "--keep=1", "--cron=0 3 29 2 *")
+        yield ReaderAndWriter(a, b)
 
 
-def test_a_slow_reader_gets_all_its_data(lab: Lab) -> None:
+def test_a_slow_reader_gets_all_its_data(lab: ReaderAndWriter) -> None:
     expected = lab.write(60)
     first, _ = lab.back_up()
     with lab.running_on_b("backup", "extract", CLAIM, "file", "-") as output:
@@ -80,7 +78,7 @@ def test_a_slow_reader_gets_all_its_data(lab: Lab) -> None:
         third, report = lab.back_up()
         assert f"removed backup {second}" in report
         assert "no space is freed" in report
-        assert lab.listed() == [first, third]
+        assert listed_backups(lab.a) == [first, third]
         assert hashlib.sha256(data + output.read()).hexdigest() == expected
     assert lab.leases() == []
     assert f"removed backup {first}" in lab.back_up()[1]
@@ -88,8 +86,8 @@ def test_a_slow_reader_gets_all_its_data(lab: Lab) -> None:
     assert sum(path.stat().st_size for path in files) < 50e6
 
 
-def test_the_owner_ends_the_registration_of_a_killed_reader(lab: Lab) -> None:
-    [backup] = lab.listed()
+def test_the_owner_ends_the_registration_of_a_killed_reader(lab: ReaderAndWriter) -> None:
+    [backup] = listed_backups(lab.a)
     with lab.running_on_b("backup", "extract", CLAIM, "file", "-") as output:
         assert output.read(1)
     lab.back_up()
@@ -101,14 +99,14 @@ def test_the_owner_ends_the_registration_of_a_killed_reader(lab: Lab) -> None:
     skiff(lab.a, "backup", "delete", backup, "--yes")
 
 
-def test_an_interrupted_rollback_keeps_both_its_backups(lab: Lab) -> None:
-    expected, [target] = lab.checksum(), lab.listed()
+def test_an_interrupted_rollback_keeps_both_its_backups(lab: ReaderAndWriter) -> None:
+    expected, [target] = lab.checksum(), listed_backups(lab.a)
     lab.write()
     rollback = "rollback", "-nb", f"--snapshot={target}", "--yes"
     with lab.running_on_b(*rollback) as output:
         [saved] = next(filter(None, (re.findall(r"is saved.*--snapshot=(\w+)", line.decode()) for line in output)))
     for lease in lab.leases():  # as after a day
-        kubectl(lab.a, "delete", "lease", "-nkube-system", lease.decode())
+        kubectl(lab.a, "delete", "lease", "-nkube-system", lease)
     for backup in (target, saved):
         assert "unfinished rollback of namespace b" in skiff(lab.a, "backup", "delete", backup, "--yes", code=1)
     assert f"warning: the expired backup {target} is needed" in lab.back_up()[1]
@@ -117,7 +115,7 @@ def test_an_interrupted_rollback_keeps_both_its_backups(lab: Lab) -> None:
     skiff(lab.a, "backup", "delete", target, saved, "--yes")
 
 
-def test_restores_and_verifications_leave_no_registration(lab: Lab) -> None:
+def test_restores_and_verifications_leave_no_registration(lab: ReaderAndWriter) -> None:
     expected = lab.checksum()
     lab.back_up()
     lab.write()
@@ -126,5 +124,5 @@ def test_restores_and_verifications_leave_no_registration(lab: Lab) -> None:
     assert (lab.checksum(), lab.leases()) == (expected, [])
     skiff(lab.b, "restore", "--volumes-only", "--overwrite-volumes", "--yes")
     assert "could remove" not in skiff(lab.b, "backup", "files", CLAIM)  # while the API is down
-    skiff(lab.b, "up", "--no-kubeconfig", lab.b.cgroup_flag)
+    up(lab.b)
     assert lab.leases() == []

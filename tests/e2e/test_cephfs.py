@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT
-from tests.e2e.cephfs_site import IDLE, Application, Shell, Site
+from tests.e2e.cephfs_site import IDLE, Application, CephCluster, Shell
 from tests.e2e.cluster import is_ready
 from tests.networks.topology import Topology
 from tests.support import ceph
@@ -39,16 +39,16 @@ _numbers = itertools.count(1)
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CephCluster]:
     with Topology() as topology:
-        site = Site(topology)
+        site = CephCluster(topology)
         if CSI_SOURCES:
             site.install_csi_driver(Path(CSI_SOURCES).resolve(), tmp_path_factory.mktemp("images"))
         yield site
 
 
 @pytest.fixture
-def blank(site: Site) -> Iterator[Application]:
+def blank(site: CephCluster) -> Iterator[Application]:
     """An application whose volume the test creates."""
     application = Application(site, f"app-{next(_numbers)}")
     yield application
@@ -72,7 +72,7 @@ def hold_lock(pod: Shell, call: str) -> None:
     assert eventually(lambda: pod("cat /tmp/held"), "the lock is taken", pause=1) == "locked"
 
 
-def test_pods_on_two_nodes_share_files_and_locks(site: Site, app: Application) -> None:
+def test_pods_on_two_nodes_share_files_and_locks(site: CephCluster, app: Application) -> None:
     first, second = app.start("first", site.a), app.start("second", site.b)
     for writer, reader in ((first, second), (second, first)):  # the second round overwrites what a node has cached
         checksum = writer.write_random("/shared/file")
@@ -84,7 +84,7 @@ def test_pods_on_two_nodes_share_files_and_locks(site: Site, app: Application) -
         eventually(lambda: try_lock(second, call) == "locked", "the lock is free", pause=1)  # noqa: B023
 
 
-def test_fs_group_lets_different_users_write_and_a_subpath_confines(site: Site, app: Application) -> None:
+def test_fs_group_lets_different_users_write_and_a_subpath_confines(site: CephCluster, app: Application) -> None:
     app.deploy("whole", site.a, securityContext={"runAsUser": 1000, "runAsGroup": 1000, "fsGroup": 2000})
     whole = app.wait_ready("whole", site.a)
     top = whole.write_random("/shared/top")
@@ -102,7 +102,7 @@ def test_fs_group_lets_different_users_write_and_a_subpath_confines(site: Site, 
     assert (app.stored_checksum("top"), app.stored_checksum("uploads/new/file")) == (top, checksum)
 
 
-def test_a_drain_moves_the_pod_with_its_data(site: Site, app: Application) -> None:
+def test_a_drain_moves_the_pod_with_its_data(site: CephCluster, app: Application) -> None:
     checksum = app.start("web", site.b).write_random("/shared/file")
     try:
         site.kubectl("drain", "b", "--ignore-daemonsets")
@@ -111,7 +111,7 @@ def test_a_drain_moves_the_pod_with_its_data(site: Site, app: Application) -> No
         site.kubectl("uncordon", "b")
 
 
-def test_a_migration_moves_the_standard_volume_and_leaves_the_shared_one(site: Site, app: Application) -> None:
+def test_a_migration_moves_the_standard_volume_and_leaves_the_shared_one(site: CephCluster, app: Application) -> None:
     neighbour = app.start("neighbour", site.b)
     app.deploy("web", site.b, standard=True)
     old = app.wait_ready("web", site.b)
@@ -123,7 +123,7 @@ def test_a_migration_moves_the_standard_volume_and_leaves_the_shared_one(site: S
     assert neighbour.checksum("/shared/file") == checksums["/shared/file"], "a pod of only the shared volume stays"
 
 
-def test_backups_say_that_they_do_not_cover_the_volume(site: Site, app: Application) -> None:
+def test_backups_say_that_they_do_not_cover_the_volume(site: CephCluster, app: Application) -> None:
     app.start("web", site.b)
     site.a.write("/var/lib/password", "correct horse\n", "0600")
     # A schedule backs up at once only to a repository that has none of its backups.
@@ -142,7 +142,7 @@ def test_backups_say_that_they_do_not_cover_the_volume(site: Site, app: Applicat
 
 
 @pytest.mark.parametrize("kind", ["directory", "mount-point", "host-path"])
-def test_a_pod_waits_while_the_filesystem_is_not_mounted(site: Site, blank: Application, kind: str) -> None:
+def test_a_pod_waits_while_the_filesystem_is_not_mounted(site: CephCluster, blank: Application, kind: str) -> None:
     sources = {
         "directory": blank.local_source(),
         "mount-point": blank.local_source(ceph.MOUNT_POINT),
@@ -158,7 +158,7 @@ def test_a_pod_waits_while_the_filesystem_is_not_mounted(site: Site, blank: Appl
     assert blank.stored_checksum("../file" if kind == "mount-point" else "file") == checksum
 
 
-def test_pods_wait_while_ceph_fuse_is_dead_and_recover_after_a_new_mount(site: Site, blank: Application) -> None:
+def test_pods_wait_while_ceph_fuse_is_dead_and_recover_after_a_new_mount(site: CephCluster, blank: Application) -> None:
     blank.create(blank.local_source())
     for name in ("restarted", "deleted"):
         blank.deploy(name, site.b, sub_path="sub")
@@ -179,7 +179,7 @@ def test_pods_wait_while_ceph_fuse_is_dead_and_recover_after_a_new_mount(site: S
 
 
 @pytest.mark.skipif(not CSI_SOURCES, reason="needs ceph-csi")
-def test_new_pods_get_a_new_mount_after_the_drivers_ceph_fuse_has_died(site: Site, blank: Application) -> None:
+def test_new_pods_get_a_new_mount_after_the_drivers_ceph_fuse_has_died(site: CephCluster, blank: Application) -> None:
     blank.create(blank.csi_source())
     old = blank.start("web", site.b)
     checksum = old.write_random("/shared/file")
@@ -190,7 +190,7 @@ def test_new_pods_get_a_new_mount_after_the_drivers_ceph_fuse_has_died(site: Sit
     assert blank.wait_ready("web", site.b).checksum("/shared/file") == checksum
 
 
-def test_synced_data_and_locks_survive_a_power_loss(site: Site, app: Application) -> None:
+def test_synced_data_and_locks_survive_a_power_loss(site: CephCluster, app: Application) -> None:
     old = app.start("web", site.b)
     checksum = old.write_random("/shared/file")
     hold_lock(old, "flock")
@@ -208,7 +208,7 @@ def test_synced_data_and_locks_survive_a_power_loss(site: Site, app: Application
     assert app.start("returned", site.b).checksum("/shared/file") == checksum
 
 
-def test_down_and_delete_leave_the_mount_and_the_data(site: Site) -> None:
+def test_down_and_delete_leave_the_mount_and_the_data(site: CephCluster) -> None:
     checksums = {}
     applications = [Application(site, f"last-{mounter}") for mounter in MOUNTERS]
     for app, mounter in zip(applications, MOUNTERS, strict=True):

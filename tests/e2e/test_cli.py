@@ -10,8 +10,7 @@ import pytest
 
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, toolbox_image
 from cri_shim.images.image_build import MANIFEST_TYPE, blob_path, sha256_digest
-from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually
-from tests.e2e.test_self_healing import SERVICES
+from tests.e2e.cluster import NODE_IP, SERVICES, Cluster, Kubectl, eventually
 from tests.support.hosts.host import SKIFF
 
 

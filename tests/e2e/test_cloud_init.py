@@ -39,7 +39,7 @@ asyncio.run(Registry("{ROUTER}", pathlib.Path(), None, "https").push(toolbox_ima
 
 
 @dataclass
-class Site:
+class CloudInitHosts:
     hosts: list[Host]
     pebble: Pebble
     registry_log: Path
@@ -121,7 +121,7 @@ def cloud_host(net: Topology, number: int, helm: Path) -> Host:
 
 
 @pytest.fixture
-def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Site]:
+def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[CloudInitHosts]:
     helm = shutil.which("helm")
     assert helm, "this test needs helm on PATH"
     failures = request.session.testsfailed
@@ -133,7 +133,7 @@ def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Site]:
         guide = Template((ROOT / "docs/cloud-init.md").read_text()).substitute(variables)
         pebble = net.enter_context(Pebble(tmp_path, ROUTER, FIRST, router.prefix))
         hosts = [cloud_host(net, number, Path(helm)) for number in range(3)]
-        yield Site(hosts, pebble, tmp_path / "registry.log", *re.findall(r"```\w+\n(.*?)```", guide, re.S))
+        yield CloudInitHosts(hosts, pebble, tmp_path / "registry.log", *re.findall(r"```\w+\n(.*?)```", guide, re.S))
         if request.session.testsfailed > failures:
             print(
                 *(host.logs() + host.sh("skiff manifests list", check=False) for host in hosts),
@@ -142,7 +142,7 @@ def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Site]:
             )
 
 
-def test_a_server_and_two_workers(site: Site) -> None:
+def test_a_server_and_two_workers(site: CloudInitHosts) -> None:
     first, worker, _ = site.hosts
     site.boot("", site.worker_user_data)
     site.check()
@@ -167,7 +167,7 @@ def test_a_server_and_two_workers(site: Site) -> None:
     eventually(lambda: first.sh("kubectl get ingress/web -n web"), "the Ingress is back", pause=2)
 
 
-def test_three_hardened_control_plane_nodes(site: Site) -> None:
+def test_three_hardened_control_plane_nodes(site: CloudInitHosts) -> None:
     first, second, _ = site.hosts
     site.boot("accept-control-plane: true\nprofile: hardened\n", site.first_user_data, site.control_plane_config)
     site.check()

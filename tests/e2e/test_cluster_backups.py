@@ -1,52 +1,38 @@
-"""`make test SUITE=cluster-backups`: one schedule backs up all nodes, and one command restores onto any of them.
+"""`make test SUITE=backups`: one schedule backs up all nodes, and one command restores onto any of them.
 
 The tests share the cluster, and run in order.
 """
 
 import json
-import re
 import shutil
 import subprocess
 from collections.abc import Iterator
 
 import pytest
 
-from skiff.backup import credentials, worker_passwords
+from skiff.backup import credentials
 from skiff.node.config.settings import Layout
-from skiff.storage.cluster import Volume
-from tests.e2e.test_disaster_recovery import deploy_movable, join, kubectl, repository_flags, shell, skiff
+from tests.e2e.applications import deploy_movable, shell
+from tests.e2e.backups import PASSWORD, listed_backups, prepare_repository, repository_flags
+from tests.e2e.nodes import join, kubectl, skiff, up, volume_of
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1800)]
-PASSWORD = "correct horse"
+pytestmark = [pytest.mark.opt_in, pytest.mark.incremental, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture(scope="module")
 def hosts() -> Iterator[list[Host]]:
     """The control-plane nodes a and b, the worker c, and a spare host."""
     with lan_hosts("10.89.92", "a", "b", "c", "spare") as created:
-        directory = created[0].directory.parent
-        (directory / "password").write_text(PASSWORD)
-        create_repository(directory / "repository", PASSWORD)
-        create_repository(directory / "repository/worker-c", worker_passwords.derive(PASSWORD, "c"))
+        prepare_repository(created[0], "c")
         yield created
-
-
-def volume(host: Host, claim: str) -> Volume:
-    volumes = map(Volume, json.loads(kubectl(host, "get", "pv", "-ojson"))["items"])
-    return next(volume for volume in volumes if str(volume.claim) == claim)
-
-
-def listed(host: Host) -> list[str]:
-    return re.findall(r"(?m)^[0-9a-f]{12}", skiff(host, "backup", "list"))
 
 
 def wait_for_backup(host: Host, node: str) -> None:
     words = "get", "clusterbackups", "-ojsonpath={.items[*].status.nodes[?(@.snapshot)].name}"
-    eventually(lambda: node in kubectl(host, *words).decode().split(), f"{node} is backed up", seconds=400, pause=3)
+    eventually(lambda: node in kubectl(host, *words).split(), f"{node} is backed up", seconds=400, pause=3)
 
 
 def test_one_key_of_config_yaml_also_covers_nodes_that_join_later(hosts: list[Host]) -> None:
@@ -57,7 +43,7 @@ def test_one_key_of_config_yaml_also_covers_nodes_that_join_later(hosts: list[Ho
         "password-file": str(a.directory.with_name("password")),
     }
     Layout.of(a.directory).config_file.write_text(json.dumps({"backup": {**key, "keep": 5}}))
-    skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
+    up(a)
     wait_for_backup(a, "a")
     join(a, b, "--control-plane")
     join(a, worker)
@@ -66,7 +52,7 @@ def test_one_key_of_config_yaml_also_covers_nodes_that_join_later(hosts: list[Ho
     for node in (b, worker):
         wait_for_backup(a, node.name)
     assert subprocess.run(["grep", "-qsF", PASSWORD, *worker.directory.glob("*.json")], check=False).returncode == 1
-    assert PASSWORD.encode() not in kubectl(a, "get", "clusterbackupschedules,clusterbackups,cm", "-A", "-ojson")
+    assert PASSWORD not in kubectl(a, "get", "clusterbackupschedules,clusterbackups,cm", "-A", "-ojson")
 
     skiff(b, "backup", "create")
     skiff(b, "backup", "verify")
@@ -76,7 +62,7 @@ def test_one_key_of_config_yaml_also_covers_nodes_that_join_later(hosts: list[Ho
 def test_a_change_of_the_schedule_keeps_its_other_settings_and_all_backups(hosts: list[Host]) -> None:
     a, b, _, _ = hosts
     skiff(b, "backup", "schedule", "run")
-    before = listed(a)
+    before = listed_backups(a)
     skiff(a, "backup", "schedule", "set", "--keep-monthly=12")
     assert "24h0m0s -> 18h0m0s" in skiff(b, "backup", "schedule", "set", "--every=18h")
     assert "would undo it" in skiff(a, "backup", "schedule", "set", "--keep=30", code=1)
@@ -87,7 +73,7 @@ def test_a_change_of_the_schedule_keeps_its_other_settings_and_all_backups(hosts
 
     kubectl(a, "patch", "clusterbackupschedule/default", "--type=merge", '--patch={"spec": {"keep": 1}}')
     skiff(a, "backup", "schedule", "run")
-    assert listed(a)[:-1] == before
+    assert listed_backups(a)[:-1] == before
     assert "backup retention" in a.skiff("status", "--timeout=120s", check=False).stdout
     skiff(a, "backup", "schedule", "set", "--keep=5", "--verify-every=24h")
     words = (
@@ -96,7 +82,7 @@ def test_a_change_of_the_schedule_keeps_its_other_settings_and_all_backups(hosts
         "-lstorage.skiff.dev/automatic",
         "-ojsonpath={.items[?(@.spec.verify)].status.phase}",
     )
-    eventually(lambda: kubectl(a, *words) == b"Succeeded", "a scheduled verification", seconds=400, pause=3)
+    eventually(lambda: kubectl(a, *words) == "Succeeded", "a scheduled verification", seconds=400, pause=3)
     assert "backup retention" not in b.skiff("status", "--timeout=120s", check=False).stdout
 
 
@@ -111,7 +97,7 @@ def test_a_pvc_is_restored_in_place_and_under_another_name(hosts: list[Host]) ->
 
     skiff(a, "restore", "--pvc=b/data-app-0", "--as=default/copy", "--to=c")
     kubectl(a, "wait", "pvc/copy", "--for=jsonpath={.status.phase}=Bound")
-    copy = Layout.of(worker.directory).default_volumes / volume(a, "default/copy").name
+    copy = Layout.of(worker.directory).default_volumes / volume_of(a, "default/copy").name
     assert (copy / "file").read_text() == "saved\n"
     kubectl(a, "delete", "pvc/copy")
 
@@ -121,7 +107,7 @@ def test_a_namespace_returns_from_another_nodes_trash_and_as_a_copy(hosts: list[
     shell(a, "echo newer | tee /data/file", "b")
     skiff(a, "volumes", "migrate", "--from=b", "--to=c")
     kubectl(a, "delete", "namespace", "b")
-    eventually(lambda: b"b/data-app-0" not in kubectl(a, "get", "pv"), "the volume is deleted", pause=1)
+    eventually(lambda: "b/data-app-0" not in kubectl(a, "get", "pv"), "the volume is deleted", pause=1)
     skiff(a, "restore", "--namespace=b")
     skiff(a, "restore", "--namespace=b", "--as=staging", "--to=a")
     assert [shell(a, "cat /data/file", namespace) for namespace in ("b", "staging")] == ["newer", "saved"]
@@ -129,7 +115,7 @@ def test_a_namespace_returns_from_another_nodes_trash_and_as_a_copy(hosts: list[
 
 def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[Host]) -> None:
     a, _, worker, _ = hosts
-    skiff(a, "backup", "schedule", "set", *repository_flags(a, a.directory.with_name("repository")), "--every=12h")
+    skiff(a, "backup", "schedule", "set", *repository_flags(a), "--every=12h")
     skiff(a, "backup", "create")
     assert "c/data-app-0(consistent" in skiff(a, "backup", "list").splitlines()[-1]
     skipped = skiff(a, "restore", "--namespace=c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
@@ -156,7 +142,7 @@ def test_a_new_host_continues_the_schedule_only_after_one_command(hosts: list[Ho
     before = sorted(repository.rglob("snapshots/*"))
     assert "pass --node" in skiff(spare, "restore", *flags, code=1)
     skiff(spare, "restore", *flags, "--node=b")
-    skiff(spare, "up", "--no-kubeconfig", spare.cgroup_flag)
+    up(spare)
     assert shell(spare, "cat /data/file", "b") == "newer"
     assert "suspended" in skiff(spare, "backup", "create", code=1)
     assert sorted(repository.rglob("snapshots/*")) == before

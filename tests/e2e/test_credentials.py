@@ -31,7 +31,7 @@ from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.opt_in, pytest.mark.incremental, pytest.mark.timeout(1200)]
 
 ROTATE = ("certs", "rotate-ca", "--yes", "--grace-period=1s")
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"

@@ -8,9 +8,7 @@ node-driver-registrar.
 from __future__ import annotations
 
 import os
-import re
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +16,7 @@ import pytest
 import yaml
 
 from tests.e2e.cluster import Cluster, Kubectl, eventually, kubectls
+from tests.e2e.driver_images import containers, copy_with_libraries
 from tests.support.hosts.host import SKIFF
 
 pytestmark = [pytest.mark.opt_in("SKIFF_TEST_CSI"), pytest.mark.timeout(1800)]
@@ -63,13 +62,6 @@ def make_image(cluster: Cluster, name: str, directory: Path) -> None:
     cluster.run(SKIFF, "image", "build", directory, f"--tag={name}", f"--state-dir={cluster.directory}", timeout=600)
 
 
-def copy_with_libraries(program: str, directory: Path) -> None:
-    listing = subprocess.run(["ldd", program], check=True, capture_output=True, text=True).stdout
-    for path in (program, *re.findall(r"(/\S+) \(0x", listing)):
-        (directory / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(path, directory / path[1:])
-
-
 def install(cluster: Cluster, kubectl: Kubectl, directory: Path) -> None:
     """As the driver's `deploy.sh` does, which gets the same files from the network."""
     crds = sorted((SNAPSHOTTER / "client/config/crd").glob("snapshot.storage*.yaml"))
@@ -87,14 +79,6 @@ def install(cluster: Cluster, kubectl: Kubectl, directory: Path) -> None:
     kubectl("apply", "-f", "-", input=yaml.safe_dump_all([*objects, yaml.safe_load(example)]))
     kubectl("rollout", "status", "statefulset/csi-hostpathplugin", "--timeout=120s")
     kubectl("rollout", "status", "-n", "kube-system", "deployment/snapshot-controller", "--timeout=120s")
-
-
-def containers(workload: dict[str, Any]) -> list[dict[str, Any]]:
-    """None, if the object is no workload."""
-    container_specs: list[dict[str, Any]] = (
-        workload.get("spec", {}).get("template", {}).get("spec", {}).get("containers", [])
-    )
-    return container_specs
 
 
 @pytest.fixture(scope="module")

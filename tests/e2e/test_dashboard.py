@@ -6,7 +6,6 @@ With SCREENSHOTS=DIRECTORY it also takes the screenshots of docs/dashboard.md.
 from __future__ import annotations
 
 import json
-import os
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -14,17 +13,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Error, Page, ViewportSize, expect, sync_playwright
+from playwright.sync_api import Browser, Page, expect
 
-from kubeclient.kubeconfig import KubeConfig
-from tests.browser.conftest import find_chromium
-from tests.e2e.cluster import Cluster, Kubectl, eventually, need
-from tests.support.hosts.host import SKIFF, Host
+from tests.e2e.cluster import Cluster, Kubectl, eventually
+from tests.e2e.dashboard_pages import DESKTOP, SCREENSHOTS, TIMEOUT_MS, chromium_on, go, picture, visit
+from tests.support.hosts.host import SKIFF
 
 pytestmark = pytest.mark.opt_in
-TIMEOUT_MS = 90_000
-SCREENSHOTS = os.environ.get("SKIFF_TEST_SCREENSHOTS", "")
-DESKTOP: ViewportSize = {"width": 1280, "height": 860}
 GROUP = "shop.example.com"
 WIDGETS: dict[str, Any] = {
     "apiVersion": "apiextensions.k8s.io/v1",
@@ -49,16 +44,8 @@ WIDGETS: dict[str, Any] = {
 
 @pytest.fixture
 def browser(cluster: Cluster, tmp_path: Path) -> Iterator[Browser]:
-    """Chromium inside the cluster's network; the test talks to it through pipes."""
-    program = find_chromium()
-    need(program is not None, "chromium is missing: `make test SUITE=browser` installs it on Debian")
-    inside = tmp_path / "chromium"
-    inside.write_text(f'#!/bin/sh\nexec {" ".join(cluster.prefix)} {program} "$@"\n')
-    inside.chmod(0o755)
-    with sync_playwright() as playwright:
-        running = playwright.chromium.launch(executable_path=inside, args=["--no-sandbox", "--no-proxy-server"])
+    with chromium_on(cluster, tmp_path) as running:
         yield running
-        running.close()
 
 
 @pytest.fixture
@@ -71,39 +58,6 @@ def token(cluster: Cluster) -> Iterator[str]:
     finally:
         command.send_signal(signal.SIGINT)
         assert command.wait(60) == 0
-
-
-def visit(browser: Browser, cluster: Host, token: str, route: str, **options: Any) -> Page:
-    """Logs in."""
-    server = KubeConfig.load(cluster.kubeconfig).server
-    context = browser.new_context(ignore_https_errors=True, base_url=server, **options)
-    context.set_default_timeout(TIMEOUT_MS)
-    page = context.new_page()
-    go(page, route)
-    page.get_by_label("Token").fill(token)
-    page.get_by_role("button", name="Log in").click()
-    page.get_by_role("button", name="Account").wait_for()
-    return page
-
-
-def picture(page: Page, name: str) -> None:
-    if SCREENSHOTS:
-        page.wait_for_timeout(500)  # transitions
-        expect(page.get_by_text("Loading…")).to_have_count(0)
-        page.screenshot(path=Path(SCREENSHOTS) / f"{name}.png")
-
-
-def go(page: Page, route: str) -> None:
-    """Chromium gives up loading when an interface of the node appears or goes, as with each pod."""
-    for _ in range(10):
-        try:
-            page.goto(f"/ui/#!/{route}")
-        except Error as error:
-            if "ERR_NETWORK_CHANGED" not in error.message:
-                raise
-        else:
-            return
-    pytest.fail(f"the network never rests: {route}")
 
 
 def choose(page: Page, route: str, action: str) -> None:

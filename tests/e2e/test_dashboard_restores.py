@@ -1,4 +1,4 @@
-"""`make test SUITE=dashboard-restores`: Chromium backs up and restores real volumes, through the manual's Ingress.
+"""`make test SUITE=dashboard`: Chromium backs up and restores real volumes, through the manual's Ingress.
 
 The tests share the cluster and the page, and run in order. SCREENSHOTS=DIRECTORY saves both widths of each step.
 """
@@ -9,26 +9,23 @@ import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import cast
 
 import pytest
-from playwright.sync_api import Locator, Page, ViewportSize, expect, sync_playwright
+from playwright.sync_api import Locator, Page, ViewportSize, expect
 
 from contracts.storage_operations import GROUP, VERSION
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from tests.browser.conftest import find_chromium
-from tests.e2e.cluster import Cluster, kubectls
-from tests.e2e.sized_site import SizedSite
-from tests.e2e.test_dashboard import picture
-from tests.e2e.test_disaster_recovery import repository_flags, skiff
-from tests.e2e.test_manual_pages import Reader, steps
+from tests.e2e.backups import prepare_repository, repository_flags
+from tests.e2e.cluster import kubectls
+from tests.e2e.dashboard_pages import TIMEOUT_MS, chromium_on, picture
+from tests.e2e.manual_reader import Reader, steps
+from tests.e2e.nodes import skiff, up
+from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
-TIMEOUT_MS = 90_000
+pytestmark = [pytest.mark.opt_in, pytest.mark.incremental, pytest.mark.timeout(1200)]
 NAME = "skiff.example.com"
 DESKTOP: ViewportSize = {"width": 1360, "height": 850}
 PHONE: ViewportSize = {"width": 390, "height": 844}
@@ -36,7 +33,7 @@ CHECKSUMS = "cd /data; sha256sum *.bin"
 APP = "deployment/wiki"
 
 
-class Site(SizedSite):
+class DashboardUser(VolumeClient):
     reader: Reader
     page: Page
     token = backup = saved = ""
@@ -88,11 +85,10 @@ class Site(SizedSite):
         self.page.get_by_role("article", name=backup).get_by_role("button", name="Restore").click()
 
 
-def start_node(host: Host) -> Site:
-    host.directory.with_name("password").write_text("correct horse")
-    create_repository(host.directory.with_name("repository"), "correct horse")
-    skiff(host, "up", "--no-kubeconfig", host.cgroup_flag, "--pool-size=2Gi")
-    site = Site(host)
+def start_node(host: Host) -> DashboardUser:
+    prepare_repository(host)
+    up(host, "--pool-size=2Gi")
+    site = DashboardUser(host)
     site.claim("wiki", storage_class="standard")
     site.kubectl("annotate", "pvc", "wiki", "backup.skiff.dev/exclude-paths=cache")
     script = "while sleep 0.05; do [ ! -e /tmp/busy ] || date >> /data/log; done"
@@ -108,24 +104,19 @@ def start_node(host: Host) -> Site:
     site.pod("photos")
     site.sh("photos", "head -c 1000000 /dev/urandom > /data/a.bin")
     site.sh(APP, "mkdir /data/cache; echo old > /data/cache/file")
-    skiff(host, "backup", "schedule", "set", *repository_flags(host, host.directory.with_name("repository")))
+    skiff(host, "backup", "schedule", "set", *repository_flags(host))
     return site
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DashboardUser]:
     directory = tmp_path_factory.mktemp("reader")
     expect.set_options(timeout=TIMEOUT_MS)
     with lan_hosts("10.89.112", "a", "b") as [host, phone]:
         site = start_node(host)
-        site.reader = Reader(cast(Cluster, host), Path(kubectls()[-1]), directory)
-        program = directory / "chromium"
-        program.write_text(f'#!/bin/sh\nexec {" ".join(phone.prefix[:2])} {find_chromium()} "$@"\n')
-        program.chmod(0o755)
-        flags = ["--no-sandbox", "--no-proxy-server", f"--host-resolver-rules=MAP {NAME} {host.address}"]
+        site.reader = Reader(host, Path(kubectls()[-1]), directory)
         errors: list[object] = []
-        with sync_playwright() as playwright:
-            browser = playwright.chromium.launch(executable_path=program, args=flags)
+        with chromium_on(phone, directory, f"--host-resolver-rules=MAP {NAME} {host.address}") as browser:
             site.page = browser.new_page(
                 ignore_https_errors=True, base_url=f"https://{NAME}", viewport=DESKTOP, reduced_motion="reduce"
             )
@@ -136,7 +127,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         assert not errors
 
 
-def test_the_ingress_and_the_token_of_the_manual(site: Site) -> None:
+def test_the_ingress_and_the_token_of_the_manual(site: DashboardUser) -> None:
     page = site.page
     page.goto(f"https://{NAME}:6443/")
     assert page.url.endswith(":6443/ui/")
@@ -158,7 +149,7 @@ def test_the_ingress_and_the_token_of_the_manual(site: Site) -> None:
     site.look("volumes")
 
 
-def test_a_backup_is_restored_as_a_new_pvc(site: Site) -> None:
+def test_a_backup_is_restored_as_a_new_pvc(site: DashboardUser) -> None:
     site.saved = site.sh(APP, f"for n in a b; do head -c 5000000 /dev/urandom > /data/$n.bin; done; {CHECKSUMS}")
     site.page.goto("/ui/#!/backups")
     site.backup = site.back_up("Succeeded")
@@ -176,7 +167,7 @@ def test_a_backup_is_restored_as_a_new_pvc(site: Site) -> None:
     assert "exists already" in site.submit("Restore", "volumerestores", "Failed").inner_text()
 
 
-def test_it_is_restored_in_place_from_a_phone_and_only_once(site: Site) -> None:
+def test_it_is_restored_in_place_from_a_phone_and_only_once(site: DashboardUser) -> None:
     site.page.set_viewport_size(PHONE)
     site.page.goto("/ui/#!/persistentvolumeclaims/default/wiki")
     site.page.get_by_role("button", name="Actions").click()
@@ -195,7 +186,7 @@ def test_it_is_restored_in_place_from_a_phone_and_only_once(site: Site) -> None:
     assert site.sh(APP, CHECKSUMS) == newer
 
 
-def test_an_inconsistent_backup_is_held(site: Site) -> None:
+def test_an_inconsistent_backup_is_held(site: DashboardUser) -> None:
     site.kubectl("annotate", "pod", "-lapp=wiki", "backup.skiff.dev/max-pause=0s")
     site.sh(APP, "touch /tmp/busy")
     site.page.goto("/ui/#!/backups/default/wiki")
@@ -206,7 +197,7 @@ def test_an_inconsistent_backup_is_held(site: Site) -> None:
     site.look("held")
 
 
-def test_a_deleted_sized_pvc_is_restored(site: Site) -> None:
+def test_a_deleted_sized_pvc_is_restored(site: DashboardUser) -> None:
     saved = site.sh("photos", CHECKSUMS)
     site.remove("photos")
     site.page.goto("/ui/#!/backups")
@@ -217,7 +208,7 @@ def test_a_deleted_sized_pvc_is_restored(site: Site) -> None:
     assert site.sh(copy, CHECKSUMS) == saved
 
 
-def test_both_fail_without_the_repository(site: Site) -> None:
+def test_both_fail_without_the_repository(site: DashboardUser) -> None:
     site.host.directory.with_name("repository").rename(site.host.directory.with_name("unmounted"))
     before = site.kubectl("get", "pv,pvc", "-oname")
     site.choose(site.backup)
@@ -228,7 +219,7 @@ def test_both_fail_without_the_repository(site: Site) -> None:
     site.look("failed")
 
 
-def test_the_revocation_of_the_manual(site: Site) -> None:
+def test_the_revocation_of_the_manual(site: DashboardUser) -> None:
     site.follow(3)
     expect(site.page.get_by_role("alert")).to_contain_text("Your session has expired")
     fresh = site.follow(2).split()[-1]

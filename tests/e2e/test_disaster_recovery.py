@@ -1,4 +1,4 @@
-"""`make test SUITE=backup`: real data survive the loss of a host, a datastore, a namespace and a directory.
+"""`make test SUITE=restores`: real data survive the loss of a host, a datastore, a namespace and a directory.
 
 SKIFF_TEST_TOOLS names a conda environment with PostgreSQL and SeaweedFS.
 """
@@ -8,53 +8,28 @@ from __future__ import annotations
 import asyncio
 import base64
 import hashlib
-import json
-import os
 import re
-import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
-from subprocess import DEVNULL, PIPE, STDOUT
 
 import pytest
-import yaml
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from cri_shim.images.image_build import oci_archive
 from skiff.node.config.settings import Layout
+from tests.e2e.applications import APPLICATION, deploy, shell
+from tests.e2e.backups import backup_id, repository_flags, start_s3, write_password
 from tests.e2e.cluster import eventually, kubectls
-from tests.e2e.test_backup import APPLICATION
+from tests.e2e.databases import POSTGRES_STATEFULSET, write_postgres_context
+from tests.e2e.nodes import join, kubectl, skiff, up
 from tests.support.forged_images import pulled_names, runnable_image, store_unverified, with_last_layer, write_layout
-from tests.support.hosts.host import COMMAND_TIMEOUT, SKIFF, Host
+from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(3600)]
-TOOLS = Path(os.environ.get("SKIFF_TEST_TOOLS", ""))
-POSTGRES = """
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {name: app}
-spec:
-  selector: {matchLabels: {app: app}}
-  template:
-    metadata:
-      labels: {app: app}
-      annotations: {backup.skiff.dev/pre-hook: pg_dump -f /data/dump.sql && psql -c checkpoint}
-    spec:
-      securityContext: {runAsUser: 70}
-      containers:
-        - name: app
-          image: skiff.local/postgres:1
-          command: [sh, -ec, "[ -d $PGDATA ] || initdb --no-sync; exec postgres -k $PGHOST -c max_wal_size=64MB"]
-          volumeMounts: [{name: data, mountPath: /data}]
-  volumeClaimTemplates:
-    - metadata: {name: data}
-      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
-"""
 #: 200,000 different rows of 1 KiB.
 FILL = """create table t as select n, repeat(encode(sha512(random()::text::bytea), 'hex'), 8)
 from generate_series(1, 200000) n"""
@@ -63,74 +38,12 @@ from generate_series(1, 200000) n"""
 @pytest.fixture
 def hosts() -> Iterator[list[Host]]:
     with lan_hosts("10.89.95", "a", "b", "c", "d") as created:
-        (created[0].directory.parent / "password").write_text("correct horse\n")
+        write_password(created[0])
         yield created
 
 
-def skiff(host: Host, *words: str, code: int = 0) -> str:
-    """Runs a command and returns its output, which is also shown as it appears."""
-    print(f"{host.name}$ skiff {words[0]}", flush=True)
-    command, output = host.command("timeout", str(COMMAND_TIMEOUT * TIMEOUT_FACTOR), SKIFF, *words), ""
-    with subprocess.Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, text=True) as process:
-        for line in process.stdout or ():
-            print(line, end="", flush=True)
-            output += line
-    assert process.returncode == code, host.logs()
-    return output
-
-
-def kubectl(host: Host, *words: str, stdin: str = "") -> bytes:
-    command = host.command(kubectls()[-1], f"--kubeconfig={host.kubeconfigs / 'admin.conf'}", *words)
-    done = subprocess.run(command, input=stdin.encode(), capture_output=True, timeout=900, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-def shell(host: Host, script: str, namespace: str = "default") -> str:
-    words = "exec", "-n", namespace, "app-0", "--", "sh", "-ec", script
-    return eventually(lambda: kubectl(host, *words), script, seconds=180, pause=1).decode().strip()
-
-
-def repository_flags(host: Host, location: object) -> tuple[str, str]:
-    return f"--repository={location}", f"--password-file={host.directory.parent / 'password'}"
-
-
-def start_s3(host: Host) -> str:
-    """Returns the location of a repository on a SeaweedFS that requires the credentials in the environment."""
-    keys = {"accessKey": os.environ["AWS_ACCESS_KEY_ID"], "secretKey": os.environ["AWS_SECRET_ACCESS_KEY"]}
-    identity = {"name": "backup", "credentials": [keys], "actions": ["Admin", "Read", "Write", "List"]}
-    host.directory.mkdir()
-    (host.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
-    sizes = "-master.volumeSizeLimitMB=256", "-volume.max=40"
-    flags = "-dir=/mnt", f"-ip={host.address}", "-s3", "-s3.config=/mnt/s3.json", *sizes
-    # Servers that share /tmp take each other's requests; see findings/seaweedfs. Both paths may be below /tmp.
-    mounts = 'mount --bind "$0" /opt; mount --bind "$1" /mnt; mount -t tmpfs tmp /tmp'
-    script = f"{mounts}; exec /opt/bin/weed server {' '.join(flags)}"
-    host.start("weed", "unshare", "--mount", "sh", "-ec", script, TOOLS, host.directory)
-    url = f"http://{host.address}:8333"
-    eventually(
-        lambda: "AccessDenied" in host.run("curl", "-s", "--noproxy", "*", f"{url}/backups").stdout, "S3 responds"
-    )
-    return f"s3:{url}/backups/home"
-
-
-def write_postgres_context(context: Path) -> None:
-    files = [TOOLS / "bin" / name for name in ("postgres", "initdb", "psql", "pg_dump")]
-    files += [TOOLS / "lib/plpgsql.so", TOOLS / "lib/dict_snowball.so"]
-    libraries = re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", *files], text=True))
-    for path in {os.path.normpath(path) for path in (*map(str, files), *libraries)}:
-        (target := context / f"root{path}").parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(path, target)
-    unused = shutil.ignore_patterns("doc", "man", "terminfo", "locale")
-    shutil.copytree(TOOLS / "share", context / f"root{TOOLS}/share", ignore=unused)
-    (context / "root/etc").mkdir()
-    (context / "root/etc/passwd").write_text("postgres:x:70:70::/data:/bin/sh\n")
-    environment = f"PATH={TOOLS}/bin:/bin:/usr/bin PGDATA=/data/pg PGHOST=/dev/shm"
-    (context / "Dockerfile").write_text(f"FROM {TOOLBOX_IMAGE}\nCOPY root /\nENV {environment}\n")
-
-
 def dump_checksum(host: Host, *command: str) -> str:
-    dump = kubectl(host, "exec", "app-0", "--", *command)
+    dump = kubectl(host, "exec", "app-0", "--", *command).encode()
     assert len(dump) > 200_000_000
     assert b"database dump complete" in dump[-300:]
     # Each dump has a random key for psql's \restrict.
@@ -143,14 +56,11 @@ def test_postgresql_moves_to_another_host_through_s3(
     hosts: list[Host], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new, server, _ = hosts
-    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test-key")
-    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
-    monkeypatch.setenv("NO_PROXY", server.address)
-    repository = repository_flags(old, start_s3(server))
-    skiff(old, "up", "--no-kubeconfig", old.cgroup_flag)
+    repository = repository_flags(old, start_s3(server, monkeypatch))
+    up(old)
     write_postgres_context(tmp_path)
     skiff(old, "image", "build", "-t", "skiff.local/postgres:1", str(tmp_path))
-    kubectl(old, "apply", "-f-", stdin=POSTGRES)
+    kubectl(old, "apply", "-f-", stdin=POSTGRES_STATEFULSET)
     shell(old, "psql -c 'select 1'")
     kubectl(old, "exec", "app-0", "--", "psql", "-c", FILL, "-c", "vacuum freeze analyze t")
     checksum = dump_checksum(old, "pg_dump")
@@ -181,34 +91,12 @@ def test_postgresql_moves_to_another_host_through_s3(
     assert dump_checksum(new, "cat", "/data/dump.sql") == checksum
 
 
-def deploy(control_plane: Host, node: Host) -> None:
-    """Runs the application on a node, in a namespace of the node's name, with "saved" in its volume."""
-    objects = list(yaml.safe_load_all(APPLICATION))
-    objects[0]["spec"]["template"]["spec"]["nodeSelector"] = {"kubernetes.io/hostname": node.name}
-    kubectl(control_plane, "create", "namespace", node.name)
-    kubectl(control_plane, "apply", "-n", node.name, "-f-", stdin=yaml.safe_dump_all(objects))
-    shell(control_plane, "echo saved | tee /data/file", node.name)
-
-
-def deploy_movable(control_plane: Host, node: Host) -> None:
-    """Like `deploy`, but then only its volume keeps the application on that node."""
-    deploy(control_plane, node)
-    patch = '{"spec":{"template":{"spec":{"nodeSelector":null}}}}'
-    kubectl(control_plane, "patch", "-n", node.name, "statefulset/app", "-p", patch)
-    kubectl(control_plane, "rollout", "status", "-n", node.name, "statefulset/app")
-
-
-def join(control_plane: Host, node: Host, *token_flags: str) -> None:
-    output = control_plane.skiff("token", "create", *token_flags).stdout
-    skiff(node, *output[output.index("join --") :].splitlines()[0].split(), "--no-kubeconfig", node.cgroup_flag)
-
-
 def test_a_forged_image_neither_enters_a_backup_nor_stops_the_start(hosts: list[Host], tmp_path: Path) -> None:
     old, new, *_ = hosts
-    repository = repository_flags(old, old.directory.parent / "repository")
+    repository = repository_flags(old)
     mine = runnable_image("mine:1")
     (tmp_path / "mine.tar").write_bytes(oci_archive(mine))
-    skiff(old, "up", "--no-kubeconfig", old.cgroup_flag)
+    up(old)
     skiff(old, "image", "load", str(tmp_path / "mine.tar"))
     forged = with_last_layer(mine)
     socket = Layout.of(old.directory).containerd_socket
@@ -222,14 +110,14 @@ def test_a_forged_image_neither_enters_a_backup_nor_stops_the_start(hosts: list[
     write_layout(Layout.of(new.directory).restored_images, with_last_layer(runnable_image("bad:1")))
     assert "the restored image docker.io/library/bad:1 is skipped" in skiff(new, "up", "--no-kubeconfig")
     eventually(lambda: kubectl(new, "run", "mine", "--image=mine:1", "--image-pull-policy=Never"), "a pod is created")
-    assert eventually(lambda: kubectl(new, "logs", "mine"), "the pod has run") == b"genuine"
+    assert eventually(lambda: kubectl(new, "logs", "mine"), "the pod has run") == "genuine"
     assert TOOLBOX_IMAGE in skiff(new, "image", "list")
 
 
 def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[Host]) -> None:
     first, second, third, worker = hosts
-    repository = repository_flags(first, first.directory.parent / "repository")
-    skiff(first, "up", "--no-kubeconfig", first.cgroup_flag)
+    repository = repository_flags(first)
+    up(first)
     for host in (second, third):
         join(first, host, "--control-plane")
     join(first, worker)
@@ -249,7 +137,7 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     assert "`skiff join" in skiff(second, "up", "--no-kubeconfig", code=1)
     for host in (second, third):
         join(first, host, "--control-plane")
-    assert b"later" not in kubectl(third, "get", "configmaps")
+    assert "later" not in kubectl(third, "get", "configmaps")
     assert [shell(first, "cat /data/file", host.name) for host in (second, worker)] == ["later", "later"]
 
     assert "--node d" in skiff(worker, "restore", *repository, code=1)
@@ -261,7 +149,7 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
 def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts: list[Host]) -> None:
     first, second, new, worker = hosts
     backup, pool = str(first.directory.parent / "backup.tar"), "10.89.95.200"
-    skiff(first, "up", "--no-kubeconfig", first.cgroup_flag, f"--load-balancer-pool={pool}")
+    up(first, f"--load-balancer-pool={pool}")
     join(first, second, "--control-plane")
     join(first, worker)
     for host in (second, worker):
@@ -274,7 +162,7 @@ def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts:
     old_token = shell(first, read_token, worker.name)
 
     assert "until they are adopted: b, d" in skiff(new, "restore", backup)
-    skiff(new, "up", "--no-kubeconfig", new.cgroup_flag)
+    up(new)
     assert "`skiff restore --resume`" in skiff(new, "status", code=1)
     assert "Active" in skiff(new, "kubeconfig", "list")
     assert pool not in new.run("ip", "address").stdout
@@ -305,7 +193,7 @@ def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts:
 def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list[Host]) -> None:
     host = hosts[0]
     layout, disk = Layout.of(host.directory), host.directory.parent / "disk"
-    skiff(host, "up", "--no-kubeconfig", host.cgroup_flag)
+    up(host)
     skiff(host, "backup", "write-scheduled-file")
     deploy(host, host)
     skiff(host, "backup", "write-scheduled-file")
@@ -353,7 +241,7 @@ def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: 
     layout.default_manifests.mkdir(parents=True)
     layout.config_file.write_text(f"node-ip: {old.address}\nnode-label: [room=attic]\n")
     (layout.default_manifests / "first.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: first}}")
-    skiff(old, "up", "--no-kubeconfig", old.cgroup_flag)
+    up(old)
     nas.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4k", "nas", nas], check=True)
     try:
@@ -370,7 +258,7 @@ def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: 
     skiff(old, "restore", file, "--yes")
     skiff(old, "up", "--no-kubeconfig")
     shows(old, "PVC default/data-app-0 is pending")
-    eventually(lambda: b"skiff volumes undelete" in kubectl(old, "get", "events"), "the PVC's event")
+    eventually(lambda: "skiff volumes undelete" in kubectl(old, "get", "events"), "the PVC's event")
     assert " orphaned " in skiff(old, "volumes", "local")
     skiff(old, "volumes", "undelete", "default/data-app-0")
     assert shell(old, "cat /data/file") == "newer"
@@ -379,7 +267,7 @@ def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: 
 
     assert "--resume" in skiff(new, "restore", file)
     skiff(new, "up", "--no-kubeconfig")
-    assert new.address in kubectl(new, "get", "nodes", "-l", "room=attic", "-owide").decode()
+    assert new.address in kubectl(new, "get", "nodes", "-l", "room=attic", "-owide")
     assert (Layout.of(new.directory).default_manifests / "first.yaml").exists()
     shows(new, "are suspended")
     assert "suspended" in skiff(new, "backup", "write-scheduled-file")
@@ -423,15 +311,15 @@ def test_revoked_access_returns_only_on_request(hosts: list[Host]) -> None:
         return found
 
     granted, revoked = ("200", "200", "yes", "503"), ("401", "401", "no", "403")  # the Ingress has no backend
-    skiff(host, "up", "--no-kubeconfig", host.cgroup_flag)
+    up(host)
     kubectl(host, "create", "namespace", "shop")
     kubectl(host, "apply", "-nshop", "-f-", stdin=ACCESS)
     encoded = eventually(lambda: kubectl(host, "get", "-nshop", "secret/ci", "-ojsonpath={.data.token}"), "a token")
     tokens = re.findall(r"--token (\S+)", skiff(host, "token", "create"))[0], base64.b64decode(encoded).decode()
     join_secret = f"secrets/bootstrap-token-{tokens[0].partition('.')[0]}"
     eventually(lambda: access() == granted, "all have access", pause=1)
-    repository = repository_flags(host, host.directory.with_name("repository"))
-    backup = re.findall(r"backup (\w+) is in", skiff(host, "backup", "create", *repository))[-1]
+    repository = repository_flags(host)
+    backup = backup_id(skiff(host, "backup", "create", *repository))
 
     kubectl(host, "delete", "-nkube-system", join_secret)
     kubectl(host, "delete", "-nshop", "secret/ci", "rolebinding/former")

@@ -20,11 +20,12 @@ from component_base.processes import child_pids
 from kube_proxy.entry import http_proxy_pid
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import hang_detection, launch, liveness
-from tests.e2e.cluster import eventually, kubectls
-from tests.e2e.test_self_healing import web
-from tests.support.hosts.host import Host
+from tests.e2e.applications import web
+from tests.e2e.cluster import eventually
+from tests.e2e.nodes import kubectl
+from tests.support.hosts.host import CommandFailedError, Host
 from tests.support.hosts.network import lan_hosts
-from tests.unit.skiff.node.test_support_bundle import read_bundle
+from tests.support.support_bundles import read_bundle
 
 #: Longer than the supervisor needs to restart a hung component.
 HANG_SECONDS = liveness.PERIOD_SECONDS + (hang_detection.FAILURE_THRESHOLD + 1) * liveness.TIMEOUT_SECONDS
@@ -72,11 +73,6 @@ def await_health(*nodes: Host) -> None:
     eventually(lambda: not any(map(problems, nodes)), "a healthy cluster", 120, pause=3)
 
 
-def kubectl(host: Host, *arguments: str, manifest: str = "") -> str:
-    command = host.command(kubectls()[-1], f"--kubeconfig={host.kubeconfigs / 'admin.conf'}", *arguments)
-    return subprocess.run(command, input=manifest, text=True, stdout=subprocess.PIPE, check=True).stdout
-
-
 def plant_canaries(host: Host) -> list[str]:
     """Puts secrets where users have them, and into a log. Half of them are ordinary words."""
     places = ("secret", "config", "environment", "argument", "annotation", "proxy", "repository")
@@ -94,7 +90,7 @@ def plant_canaries(host: Host) -> list[str]:
     ]
     metadata = {"name": "canary", "annotations": {"a": planted["annotation"], "b": random}}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": containers}}
-    kubectl(host, "apply", "-f", "-", manifest=json.dumps(pod))
+    kubectl(host, "apply", "-f", "-", stdin=json.dumps(pod))
     eventually(lambda: f"{planted['environment']} {random}" in kubectl(host, "get", "events"), "a leak", pause=2)
     layout = Layout.of(host.directory)
     layout.pull_environment.write_text(json.dumps({"HTTPS_PROXY": f"http://me:{planted['proxy']}@127.0.0.1:1"}))
@@ -124,7 +120,7 @@ class TestWithWorker:
             join = first.skiff("token", "create").stdout.split()[1:]
             worker.skiff(*join, worker.cgroup_flag)
             assert not problems(worker, "doctor")
-            kubectl(first, "apply", "-f", "-", manifest=web(4).replace("periodSeconds: 1", "periodSeconds: 10"))
+            kubectl(first, "apply", "-f", "-", stdin=web(4).replace("periodSeconds: 1", "periodSeconds: 10"))
             kubectl(first, "create", "ingress", "web", "--rule=/*=web:80")
             kubectl(first, "rollout", "status", "deployment/web", "--timeout=200s")
             print(first.skiff("status").stdout)
@@ -257,8 +253,8 @@ def test_full_datastore_and_disk() -> None:
         host.skiff("up", "--no-pods", "--no-kubeconfig", "--extra-config=etcd.quota-backend-bytes=8000000")
         data = {"a": secrets.token_hex(450_000)}
         item = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "large-"}, "data": data}
-        with pytest.raises(subprocess.CalledProcessError):
-            kubectl(host, "create", "-f", "-", manifest=json.dumps(item) * 12)
+        with pytest.raises(CommandFailedError):
+            kubectl(host, "create", "-f", "-", stdin=json.dumps(item) * 12)
         host.run("fallocate", "-l", str(shutil.disk_usage(host.directory).free), host.directory / "filler")
         found = problems(host)
         assert "NOSPACE" in found["etcd alarm"]

@@ -1,4 +1,4 @@
-"""`make test SUITE=held-volumes`: real pods wait for volumes from a backup that is marked `hooks`.
+"""`make test SUITE=restores`: real pods wait for volumes from a backup that is marked `hooks`.
 
 The tests share the cluster, and run in order.
 """
@@ -9,20 +9,20 @@ from collections.abc import Iterator
 import pytest
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from tests.e2e.sized_site import SizedSite
-from tests.e2e.test_disaster_recovery import repository_flags, skiff
+from tests.e2e.backups import prepare_repository, repository_flags
+from tests.e2e.nodes import skiff, up
+from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.network import lan_hosts
-from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.opt_in, pytest.mark.incremental, pytest.mark.timeout(1200)]
 #: The PVCs are named after their classes. A pod with both is backed up without a snapshot.
 CLAIMS = "standard", "sized"
 KEYS = [f"default/{claim}" for claim in CLAIMS]
 WRITER = "while sleep 0.05; do date >> /standard/log; done"
 
 
-class Site(SizedSite):
+class TwoVolumeNode(VolumeClient):
     #: The ID of the backup that is marked `hooks`.
     torn = ""
 
@@ -34,8 +34,7 @@ class Site(SizedSite):
         self.kubectl("annotate", "pod", name, f"backup.skiff.dev/pre-hook=echo {name} > /sized/dump")
 
     def with_repository(self, *words: str, code: int = 0) -> str:
-        flags = repository_flags(self.host, self.host.directory.with_name("repository"))
-        return skiff(self.host, *words, *flags, code=code)
+        return skiff(self.host, *words, *repository_flags(self.host), code=code)
 
     def back_up(self, mark: str) -> str:
         [identifier] = re.findall(r"backup (\w+) is in", self.with_repository("backup", "create"))
@@ -54,16 +53,15 @@ class Site(SizedSite):
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def site() -> Iterator[TwoVolumeNode]:
     with lan_hosts("10.89.71", "a") as [host]:
-        host.directory.with_name("password").write_text("correct horse")
-        create_repository(host.directory.with_name("repository"), "correct horse")
-        skiff(host, "up", "--no-kubeconfig", host.cgroup_flag, "--pool-size=2Gi", "--clock-step-delay=2h")
-        yield Site(host)
+        prepare_repository(host)
+        up(host, "--pool-size=2Gi", "--clock-step-delay=2h")
+        yield TwoVolumeNode(host)
         skiff(host, "delete", "--yes")
 
 
-def test_a_pod_with_a_hook_is_paused_unless_it_forbids_that(site: Site) -> None:
+def test_a_pod_with_a_hook_is_paused_unless_it_forbids_that(site: TwoVolumeNode) -> None:
     eventually(lambda: site.get("csistoragecapacities", "-A")["items"], "the pool is published", pause=0.5)
     for claim in CLAIMS:
         site.claim(claim, storage_class=claim)
@@ -75,7 +73,7 @@ def test_a_pod_with_a_hook_is_paused_unless_it_forbids_that(site: Site) -> None:
     assert "<no description>" not in site.kubectl("explain", "volumetransfer.spec")
 
 
-def test_a_full_restore_holds_the_volumes(site: Site) -> None:
+def test_a_full_restore_holds_the_volumes(site: TwoVolumeNode) -> None:
     site.restore("--yes")
     skiff(site.host, "up", "--no-kubeconfig")
     site.wait_for_event("app", "skiff volumes release")
@@ -85,7 +83,7 @@ def test_a_full_restore_holds_the_volumes(site: Site) -> None:
     site.kubectl("delete", "pod", "app")
 
 
-def test_only_the_repair_pod_runs_until_the_release(site: Site) -> None:
+def test_only_the_repair_pod_runs_until_the_release(site: TwoVolumeNode) -> None:
     for key in KEYS:
         site.restore(f"--pvc={key}")
     for name in ("workload", "repair"):
@@ -104,7 +102,7 @@ def test_only_the_repair_pod_runs_until_the_release(site: Site) -> None:
     site.back_up("consistent")
 
 
-def test_a_copy_is_held_and_can_be_deleted(site: Site) -> None:
+def test_a_copy_is_held_and_can_be_deleted(site: TwoVolumeNode) -> None:
     site.restore("--pvc=default/standard", "--as=default/copy")
     site.wait_until_held(1)
     site.remove("copy")

@@ -1,10 +1,9 @@
-"""`make test SUITE=history`: five faults come and go on a real node, which then loses power.
+"""`make test SUITE=health`: five faults come and go on a real node, which then loses power.
 
 With SCREENSHOTS=DIRECTORY it saves the dashboard's pages for a reviewer, and with LEDGER=FILE the solution.
 """
 
 import os
-import shlex
 import time
 import uuid
 from collections.abc import Iterator
@@ -14,20 +13,19 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import expect
 
 from apimachinery import timestamps
 from contracts.history import Entry, Point, Timeline, Usage, api_path
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
-from tests.browser.conftest import find_chromium
 from tests.e2e.cluster import eventually
-from tests.e2e.sized_site import SizedSite
-from tests.e2e.test_dashboard import DESKTOP, go
-from tests.support.hosts.host import SKIFF, Host
-from tests.support.hosts.network import Lan, state_directories
-from tests.support.hosts.system import System
+from tests.e2e.dashboard_pages import DESKTOP, chromium_on, go
+from tests.e2e.nodes import system_lan
+from tests.e2e.volume_client import VolumeClient
+from tests.support.hosts.host import SKIFF
+from tests.support.hosts.network import Lan
 
 pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(2400)]
 DATA_DISK = "/var/lib/data"
@@ -40,13 +38,13 @@ OFF_SECONDS = 65
 
 
 @dataclass
-class Site(SizedSite):
+class FaultyNode(VolumeClient):
     lan: Lan
     #: The start and end of each fault.
     ledger: dict[str, tuple[float, float]] = field(default_factory=dict)
 
-    def boot(self) -> None:
-        self.lan.add(self.host)
+    def start(self) -> None:
+        """Starts skiff after a boot, with a new boot ID."""
         self.host.sh(f"echo {uuid.uuid4()} > /run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id")
         self.up(self.host.cgroup_flag, f"--volumes-dir={DATA_DISK}/volumes")
 
@@ -74,22 +72,14 @@ class Site(SizedSite):
 
 
 @pytest.fixture
-def site() -> Iterator[Site]:
-    with state_directories() as directory:
-        lan = Lan(directory.name, "10.89.69")
-        system = System(directory / "a", disks={"data": DATA_DISK})
-        host = Host(Path("/var/lib/skiff"), "a", namespace=f"{lan.name}-a", address=f"{lan.net}.1", system=system)
-        try:
-            lan.create([])
-            created = Site(host, lan)
-            created.boot()
-            yield created
-        finally:
-            print(host.logs())
-            lan.close([host])
+def site() -> Iterator[FaultyNode]:
+    with system_lan("10.89.69") as lan:
+        created = FaultyNode(lan.add_host("a", disks={"data": DATA_DISK}), lan)
+        created.start()
+        yield created
 
 
-def deploy(site: Site) -> None:
+def deploy(site: FaultyNode) -> None:
     for name in WORKLOADS:
         site.claim(name, storage_class="standard")
         container = {
@@ -106,7 +96,7 @@ def deploy(site: Site) -> None:
     site.kubectl("wait", "deploy", "--all", "--for=condition=Available", "--timeout=300s")
 
 
-def inject_faults(site: Site) -> None:
+def inject_faults(site: FaultyNode) -> None:
     def is_disk_listed() -> bool:
         return "DiskFull" in site.kubectl("get", "-nkube-system", "configmap/skiff-problems", "-ojson")
 
@@ -145,16 +135,12 @@ def inject_faults(site: Site) -> None:
     time.sleep(8)
 
 
-def save_screenshots(site: Site, directory: Path, launcher: Path) -> None:
+def save_screenshots(site: FaultyNode, directory: Path, scratch: Path) -> None:
     site.kubectl("create", "serviceaccount", "owner")
     site.kubectl(
         "create", "clusterrolebinding", "owner", "--clusterrole=cluster-admin", "--serviceaccount=default:owner"
     )
-    command = shlex.join(["nsenter", f"--net=/run/netns/{site.host.namespace}", str(find_chromium())])
-    launcher.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
-    launcher.chmod(0o755)
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=launcher, args=["--no-sandbox", "--no-proxy-server"])
+    with chromium_on(site.host, scratch) as browser:
         server = f"https://{site.host.address}:6443"
         page = browser.new_page(ignore_https_errors=True, base_url=server, viewport=DESKTOP, timezone_id="UTC")
         go(page, "")
@@ -180,20 +166,21 @@ def assert_within(entries: list[Entry], fault: tuple[float, float], late: float 
         assert entry.end <= fault[1] + late + TOLERANCE_SECONDS, (entry, fault)
 
 
-def test_five_faults_are_known_after_a_power_loss(site: Site, tmp_path: Path) -> None:
+def test_five_faults_are_known_after_a_power_loss(site: FaultyNode, tmp_path: Path) -> None:
     deploy(site)
     inject_faults(site)
     print(site.ledger, flush=True)
     with site.fault("power loss and reboot"):
         site.host.lose_power()
         time.sleep(OFF_SECONDS)
-        site.boot()
+        site.lan.add(site.host)
+        site.start()
     image, disk, cpu, frozen, oom, outage = site.ledger.values()
     time.sleep(5)
     lines = [f"{timestamps.format(a)} to {timestamps.format(b)}  {name}\n" for name, (a, b) in site.ledger.items()]
     Path(os.environ.get("SKIFF_TEST_LEDGER") or tmp_path / "ledger").write_text("".join(lines))
     print(*lines, *site.timeline().entries, sep="\n")
-    save_screenshots(site, Path(os.environ.get("SKIFF_TEST_SCREENSHOTS") or tmp_path), tmp_path / "chromium")
+    save_screenshots(site, Path(os.environ.get("SKIFF_TEST_SCREENSHOTS") or tmp_path), tmp_path)
 
     entries = site.timeline().entries
     assert_within([item for item in entries if item.category == "event" and "birch:2" in item.message], image)
@@ -215,7 +202,7 @@ def test_five_faults_are_known_after_a_power_loss(site: Site, tmp_path: Path) ->
     assert max(point.otherDisks or 0 for point in node) > 7e9
 
 
-def test_restore_full_disk_and_deletion(site: Site) -> None:
+def test_restore_full_disk_and_deletion(site: FaultyNode) -> None:
     host = site.host
     host.run(SKIFF, "backup", "create", "/var/lib/backup.tar")
     site.kubectl("cordon", "a")

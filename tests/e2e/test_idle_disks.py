@@ -13,11 +13,9 @@ import pytest
 
 from contracts import problems
 from tests.e2e.cluster import eventually
-from tests.e2e.sized_site import SizedSite
+from tests.e2e.nodes import system_lan, up
+from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.block_io import BlockIo, block_io, drop_cached_blocks, drop_cached_pages
-from tests.support.hosts.host import Host
-from tests.support.hosts.network import Lan, state_directories
-from tests.support.hosts.system import System
 
 pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(2400)]
 DISK = "/var/lib/disk"
@@ -26,23 +24,16 @@ ROUND_SECONDS = problems.INTERVAL_SECONDS + 20
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[SizedSite]:
-    with state_directories() as directory:
-        lan = Lan(directory.name, "10.89.67")
-        system = System(directory / "a", disks={"data": DISK}, inodes=1_400_000)
-        host = Host(Path("/var/lib/skiff"), "a", namespace=f"{lan.name}-a", address=f"{lan.net}.1", system=system)
-        try:
-            lan.create([host])
-            host.run("mount", "-o", "remount,noinit_itable", DISK)  # or ext4 would write its tables meanwhile
-            storage = f"--volumes-dir={DISK}/volumes", "--pool-size=2Gi", f"--pool-file={DISK}/pool.img"
-            host.skiff("up", "--no-kubeconfig", host.cgroup_flag, *storage)
-            yield populate(SizedSite(host))
-        finally:
-            print(host.logs())
-            lan.close([host])
+def site() -> Iterator[VolumeClient]:
+    with system_lan("10.89.67") as lan:
+        host = lan.add_host("a", disks={"data": DISK}, inodes=1_400_000)
+        host.run("mount", "-o", "remount,noinit_itable", DISK)  # or ext4 would write its tables meanwhile
+        storage = f"--volumes-dir={DISK}/volumes", "--pool-size=2Gi", f"--pool-file={DISK}/pool.img"
+        up(host, *storage)
+        yield populate(VolumeClient(host))
 
 
-def populate(site: SizedSite) -> SizedSite:
+def populate(site: VolumeClient) -> VolumeClient:
     names = "standard", "sized", "standard-deleted", "sized-deleted"
     for name in names:
         site.claim(name, storage_class=name.partition("-")[0])
@@ -59,20 +50,20 @@ def populate(site: SizedSite) -> SizedSite:
     return site
 
 
-def report(site: SizedSite) -> problems.NodeReport:
+def report(site: VolumeClient) -> problems.NodeReport:
     stored = site.get("configmap", f"{problems.REPORT_PREFIX}a", f"--namespace={problems.REPORT_NAMESPACE}")
     decoded = problems.decode(stored, problems.NodeReport)
     assert decoded
     return decoded
 
 
-def check(site: SizedSite) -> str:
+def check(site: VolumeClient) -> str:
     """Runs one round, and returns the messages of the node's problems."""
     site.host.skiff("alerts", "check")
     return json.dumps([f"{problem.subject}: {problem.message} {problem.details}" for problem in report(site).problems])
 
 
-def test_an_idle_disk_gets_no_io_even_with_cold_caches(site: SizedSite) -> None:
+def test_an_idle_disk_gets_no_io_even_with_cold_caches(site: VolumeClient) -> None:
     disk = site.host.path(DISK)
     first_seen: dict[BlockIo, float] = {}
 
@@ -98,7 +89,7 @@ def test_an_idle_disk_gets_no_io_even_with_cold_caches(site: SizedSite) -> None:
     assert block_io(disk).since(before).read_bytes, "the caches were cold"
 
 
-def test_the_next_round_reports_a_full_frozen_or_missing_disk(site: SizedSite) -> None:
+def test_the_next_round_reports_a_full_frozen_or_missing_disk(site: VolumeClient) -> None:
     host, space = site.host, os.statvfs(site.host.path(DISK))
     faults = {
         "its largest PVCs: default/standard": (
@@ -117,7 +108,7 @@ def test_the_next_round_reports_a_full_frozen_or_missing_disk(site: SizedSite) -
         assert message not in check(site)
 
 
-def test_a_volume_of_a_million_files_gets_a_size(site: SizedSite) -> None:
+def test_a_volume_of_a_million_files_gets_a_size(site: VolumeClient) -> None:
     volume = "pvc-00000000-0000-0000-0000-000000000000"
     site.host.sh(
         f"for n in $(seq 100); do mkdir -p {DISK}/new/$n; cd {DISK}/new/$n; seq 10000 | xargs touch; done", timeout=900

@@ -1,15 +1,14 @@
 """Part of `make test SUITE=sized-volumes`: a lost image is reported and restored, and a failover fills no pool."""
 
-import json
-
 import pytest
 import yaml
 
 from contracts.sized_volumes import PoolReport
 from skiff.node.config.settings import Layout
 from skiff.storage.cluster import Volume
-from tests.e2e.test_backup import APPLICATION
-from tests.e2e.test_disaster_recovery import join, kubectl, repository_flags, shell, skiff
+from tests.e2e.applications import APPLICATION, shell
+from tests.e2e.backups import repository_flags, write_password
+from tests.e2e.nodes import get, join, kubectl, skiff, up
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
@@ -19,18 +18,18 @@ NAMESPACES = "x", "y"
 
 
 def volumes(host: Host) -> dict[str, Volume]:
-    found = map(Volume, json.loads(kubectl(host, "get", "pv", "-ojson"))["items"])
+    found = map(Volume, get(host, "pv")["items"])
     return {volume.claim.namespace: volume for volume in found}
 
 
 def available(host: Host, node: str) -> int:
-    pool = PoolReport.parse(json.loads(kubectl(host, "get", "node", node, "-ojson"))["metadata"]["annotations"])
+    pool = PoolReport.parse(get(host, "node", node)["metadata"]["annotations"])
     return pool.available if pool else 0
 
 
 def test_volumes_return_after_the_loss_of_an_image_and_of_their_node() -> None:
     with lan_hosts("10.89.87", "a", "b", "c") as (a, b, c):
-        skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
+        up(a)
         for worker in (b, c):
             join(a, worker)
         skiff(c, "up", "--pool-size=2Gi")
@@ -43,8 +42,8 @@ def test_volumes_return_after_the_loss_of_an_image_and_of_their_node() -> None:
             shell(a, f"echo {namespace} | tee /data/file", namespace)
         for host in (a, b):
             skiff(host, "up", "--pool-size=1Gi", "--no-kubeconfig")  # for one volume
-        a.directory.with_name("password").write_text("correct horse")
-        skiff(a, "backup", "schedule", "set", *repository_flags(a, a.directory.with_name("repository")), "--every=12h")
+        write_password(a)
+        skiff(a, "backup", "schedule", "set", *repository_flags(a), "--every=12h")
 
         kubectl(a, "scale", "-nx", "statefulset/app", "--replicas=0")
         kubectl(a, "wait", "-nx", "pod/app-0", "--for=delete", "--timeout=300s")

@@ -20,30 +20,30 @@ from skiff.maintenance.coordinator import UNSIGNED
 from skiff.node.config.settings import Layout
 from skiff.storage.cluster import Volume
 from tests.e2e.cluster import kubectls
-from tests.e2e.maintenance_site import Site
-from tests.e2e.test_disaster_recovery import join, kubectl, skiff
+from tests.e2e.maintenance_site import MaintainedCluster
+from tests.e2e.nodes import join, kubectl, skiff, up
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.hosts.reboots import SIMULATED_BOOT, serving_reboots
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.incremental, pytest.mark.timeout(3600)]
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def site() -> Iterator[MaintainedCluster]:
     with lan_hosts("10.89.64", "a", "b", "c", "client") as (*nodes, client):
         for node in nodes:
             node.environment |= SIMULATED_BOOT
-        skiff(nodes[0], "up", "--no-kubeconfig", nodes[0].cgroup_flag)
+        up(nodes[0])
         for node in nodes[1:]:
             join(nodes[0], node, "--control-plane")
-        created = Site(nodes, client)
+        created = MaintainedCluster(nodes, client)
         created.deploy()
         yield created
 
 
-def test_an_administrators_object_reboots_nothing(site: Site) -> None:
+def test_an_administrators_object_reboots_nothing(site: MaintainedCluster) -> None:
     body = manifest(ClusterMaintenance, MaintenanceSpec("Reboot", ("b",)), name=NAME)
     with serving_reboots(site.nodes) as rebooted:
         kubectl(site.first, "create", "-f-", stdin=json.dumps(body))
@@ -51,13 +51,13 @@ def test_an_administrators_object_reboots_nothing(site: Site) -> None:
     assert not rebooted
 
 
-def test_an_impossible_budget_is_rejected(site: Site) -> None:
+def test_an_impossible_budget_is_rejected(site: MaintainedCluster) -> None:
     kubectl(site.first, "create", "pdb", "app", "--selector=app=app", "--min-available=1")
     assert "default/app can never be met" in skiff(site.first, "node", "reboot", "--all", "--yes", code=1)
     kubectl(site.first, "delete", "pdb", "app")
 
 
-def test_all_nodes_reboot(site: Site) -> None:
+def test_all_nodes_reboot(site: MaintainedCluster) -> None:
     kubectl(site.first, "cordon", "c")
     with site.losing_no_commit(restarts=1), serving_reboots(site.nodes) as rebooted:
         assert "downtime: pod default/app-0 stops in place" in skiff(site.first, "node", "reboot", "--all", "--yes")
@@ -65,7 +65,7 @@ def test_all_nodes_reboot(site: Site) -> None:
     kubectl(site.first, "uncordon", "c")
 
 
-def test_all_nodes_upgrade_in_place(site: Site) -> None:
+def test_all_nodes_upgrade_in_place(site: MaintainedCluster) -> None:
     Path(source_version.__file__).touch()  # as after `git pull`
     before = {node.pids()["kubelet"] for node in site.nodes}
     with site.losing_no_commit(restarts=0):
@@ -74,23 +74,23 @@ def test_all_nodes_upgrade_in_place(site: Site) -> None:
     assert skiff(site.first, "upgrade", "--all").count("already") == len(site.nodes)
 
 
-def database_node(site: Site) -> Host:
+def database_node(site: MaintainedCluster) -> Host:
     [volume] = map(Volume, site.get("pv")["items"])
     return next(node for node in site.nodes if node.name == volume.node)
 
 
-def drain(site: Site, node: Host, *flags: str) -> subprocess.Popen[str]:
+def drain(site: MaintainedCluster, node: Host, *flags: str) -> subprocess.Popen[str]:
     command = str(kubectls()[-1]), f"--kubeconfig={site.first.kubeconfig}", "drain", node.name, "--timeout=600s", *flags
     return site.first.popen(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
-def migrations(site: Site) -> list[str]:
+def migrations(site: MaintainedCluster) -> list[str]:
     """Returns their phases."""
     transfers = site.get("volumetransfers")["items"]
     return [item.get("status", {}).get("phase") for item in transfers if item["spec"]["type"] == "Migrate"]
 
 
-def test_a_dry_run_starts_no_move_and_an_uncordon_cancels_one(site: Site) -> None:
+def test_a_dry_run_starts_no_move_and_an_uncordon_cancels_one(site: MaintainedCluster) -> None:
     kubectl(site.first, "annotate", "pvc/data-app-0", f"{REPLICATE}=true", f"{REPLICATION_INTERVAL}=1h")
     eventually(lambda: Volume(site.get("pv")["items"][0]).record.replica, "a replica", seconds=200, pause=3)
     old = database_node(site)
@@ -108,7 +108,7 @@ def test_a_dry_run_starts_no_move_and_an_uncordon_cancels_one(site: Site) -> Non
     assert "storage.skiff.dev" not in str(site.get("pod/app-0")["metadata"])
 
 
-def test_a_drain_says_why_it_waits_and_returns_when_the_volume_has_moved(site: Site) -> None:
+def test_a_drain_says_why_it_waits_and_returns_when_the_volume_has_moved(site: MaintainedCluster) -> None:
     old = database_node(site)
     others = [node.name for node in site.nodes if node is not old]
     kubectl(site.first, "cordon", *others)
@@ -128,6 +128,6 @@ def test_a_drain_says_why_it_waits_and_returns_when_the_volume_has_moved(site: S
     assert migrations(site) == ["Succeeded"]
 
 
-def test_nothing_begins_without_a_member(site: Site) -> None:
+def test_nothing_begins_without_a_member(site: MaintainedCluster) -> None:
     skiff(site.nodes[2], "down")
     assert "no response from c" in skiff(site.first, "node", "reboot", "b", "--yes", code=1)

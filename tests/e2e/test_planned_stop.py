@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from apimachinery.conditions import find_condition, is_condition_true
-from tests.e2e.test_disaster_recovery import kubectl
+from tests.e2e.nodes import kubectl
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import Lan, lan_hosts
 from tests.support.outside_client import RequestStream, sending

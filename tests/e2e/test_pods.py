@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from tests.e2e.applications import account, apply
 from tests.e2e.cluster import NODE_IP, ROOT, Cluster, Kubectl, eventually, is_ready, need
 from tests.support.waiting import TIMEOUT_FACTOR
 
@@ -130,15 +131,6 @@ env; cat /shared/order /shared/hook /told/labels; echo; cat /told/cpu; echo; ls 
 cat /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max 2>/dev/null
 cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu.max 2>/dev/null; true
 """
-
-
-def account(kubectl: Kubectl, namespace: str) -> None:
-    eventually(lambda: kubectl("get", "serviceaccount", "default", "-n", namespace), "the default account exists")
-
-
-def apply(kubectl: Kubectl, namespace: str, text: str) -> None:
-    account(kubectl, namespace)
-    kubectl("apply", "-n", namespace, "-f", "-", input=text)
 
 
 def pod(kubectl: Kubectl, namespace: str, name: str) -> Any:

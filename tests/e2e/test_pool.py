@@ -5,8 +5,8 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import kubectls, need
-from tests.e2e.sized_site import SizedSite
-from tests.e2e.test_disaster_recovery import skiff
+from tests.e2e.nodes import skiff, up
+from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
@@ -16,8 +16,8 @@ pytestmark = pytest.mark.root
 def test_a_volume_is_limited_expanded_and_restored_from_a_snapshot() -> None:
     need(bool(kubectls()), "there is no kubectl on this machine")
     with lan_hosts("10.89.88", "a") as [host]:
-        skiff(host, "up", "--no-kubeconfig", host.cgroup_flag, "--pool-size=1Gi")
-        site = SizedSite(host)
+        up(host, "--pool-size=1Gi")
+        site = VolumeClient(host)
         eventually(lambda: site.get("csistoragecapacities", "-A")["items"], "the pool is published", pause=0.5)
         site.claim("first")
         site.pod("first")

@@ -1,4 +1,4 @@
-"""All views of one real node agree on its problems, for an administrator and a tenant: `make test SUITE=problems`."""
+"""All views of one real node agree on its problems, for an administrator and a tenant: `make test SUITE=health`."""
 
 import json
 import sys
@@ -10,7 +10,7 @@ import pytest
 from apimachinery import Obj
 from skiff.node.config import reserved_memory
 from tests.e2e.cluster import eventually
-from tests.e2e.test_health import kubectl
+from tests.e2e.nodes import kubectl
 from tests.e2e.why_trial.manifests import claim, deployment, pod
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
@@ -34,7 +34,7 @@ def host() -> Iterator[Host]:
 def deploy(host: Host, namespace: str, name: str, spec: Obj, *others: Obj, image: str = TOOLBOX) -> None:
     spec["containers"][0] |= {"image": image, "imagePullPolicy": "IfNotPresent"}
     manifest = "\n".join(map(json.dumps, (*others, deployment(name, spec))))
-    kubectl(host, "apply", "-n", namespace, "-f-", manifest=manifest)
+    kubectl(host, "apply", "-n", namespace, "-f-", stdin=manifest)
 
 
 def why(host: Host, line: str) -> str:

@@ -16,22 +16,15 @@ from pathlib import Path
 import pytest
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from tests.e2e.test_disaster_recovery import (
-    POSTGRES,
-    TOOLS,
-    join,
-    kubectl,
-    repository_flags,
-    shell,
-    skiff,
-    write_postgres_context,
-)
+from tests.e2e.applications import shell
+from tests.e2e.backups import backup_id, prepare_repository, repository_flags, suggested
+from tests.e2e.databases import POSTGRES_STATEFULSET, TOOLS, write_postgres_context
+from tests.e2e.nodes import join, kubectl, skiff, up
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.incremental, pytest.mark.timeout(2400)]
 #: Version 2 migrates the schema at its start, and version 1 refuses that schema.
 VERSIONS = {
     1: "psql -c 'create table if not exists orders (n int, price text)'; psql -c 'select price from orders limit 0'",
@@ -108,7 +101,7 @@ ROWS = "insert into orders select n, md5(random()::text) from generate_series(1,
 
 
 @dataclass
-class Lab:
+class ShopHosts:
     a: Host
     worker: Host
     new: Host
@@ -116,10 +109,10 @@ class Lab:
 
     @property
     def repository(self) -> tuple[str, str]:
-        return repository_flags(self.a, self.disk.with_name("repository"))
+        return repository_flags(self.a)
 
     def back_up(self) -> str:
-        return re.findall(r"backup (\w+) is in", skiff(self.a, "backup", "schedule", "run"))[-1]
+        return backup_id(skiff(self.a, "backup", "schedule", "run"))
 
     def build_shop(self, version: int, tag: str) -> None:
         (context := self.disk.with_name(f"shop-{version}")).mkdir(exist_ok=True)
@@ -138,19 +131,13 @@ class Lab:
         return checksum
 
 
-def suggested(output: str, beginning: str) -> list[str]:
-    """Returns the arguments of the last command in an output that begins so."""
-    return shlex.split(re.findall(rf"skiff ({beginning}[^`\n]*)", output)[-1])
-
-
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ShopHosts]:
     with lan_hosts("10.89.71", "a", "w", "new") as (a, worker, new):
-        created = Lab(a, worker, new, a.directory.with_name("disk"))
+        created = ShopHosts(a, worker, new, a.directory.with_name("disk"))
         created.disk.mkdir()
-        a.directory.with_name("password").write_text("correct horse")
-        create_repository(created.disk.with_name("repository"), "correct horse")
-        skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
+        prepare_repository(a)
+        up(a)
         write_postgres_context(context := tmp_path_factory.mktemp("postgres"))
         skiff(a, "image", "build", "-t", "skiff.local/postgres:1", str(context))
         skiff(a, "backup", "schedule", "set", *created.repository, "--keep=9")
@@ -164,18 +151,18 @@ def mount_disk(host: Host, point: Path) -> None:
     host.sh(f"truncate -s 1G {image} && mkfs.ext4 -q {image} && mount -o loop {image} {point}")
 
 
-def test_a_compose_project_with_bind_mounts_returns_on_a_new_host(lab: Lab) -> None:
+def test_a_compose_project_with_bind_mounts_returns_on_a_new_host(lab: ShopHosts) -> None:
     old, new, project = lab.a, lab.new, lab.disk / "photos"
 
     def compose(words: str) -> str:
         variables = f"KUBECONFIG={old.kubeconfigs}/admin.conf PATH=$PATH:{TOOLS}/bin"
         return old.run("sh", "-c", f"cd {project}; {variables} {SKIFF} compose {words}", timeout=900).stdout
 
-    def run(host: Host, service: str, script: str) -> bytes:
+    def run(host: Host, service: str, script: str) -> str:
         words = "exec", "-nphotos", f"deployment/{service}", "--", "sh", "-ec", script
         return eventually(lambda: kubectl(host, *words), script, seconds=300, pause=2, retry_on=(AssertionError,))
 
-    def checksums(host: Host) -> list[bytes]:
+    def checksums(host: Host) -> list[str]:
         return [
             run(host, "db", "psql -c 'table orders' > /dev/shm/t; sha256sum /dev/shm/t"),
             run(host, "web", "sha256sum /library/*"),
@@ -204,19 +191,19 @@ def test_a_compose_project_with_bind_mounts_returns_on_a_new_host(lab: Lab) -> N
     mount_disk(new, lab.disk)
     assert "needs confirmation" in skiff(new, *command, code=1)
     skiff(new, *command, "--yes")
-    skiff(new, "up", "--no-kubeconfig", new.cgroup_flag)
+    up(new)
     assert checksums(new) == expected
     skiff(new, "delete", "--yes")
     skiff(old, *(word.replace("--include", "--remove") for word in include))
 
 
-def test_a_migration_is_rolled_back_and_that_is_undone(lab: Lab) -> None:
+def test_a_migration_is_rolled_back_and_that_is_undone(lab: ShopHosts) -> None:
     a = lab.a
     for version in VERSIONS:
         lab.build_shop(version, str(version))
     listen = "echo host all all all trust >> $PGDATA/pg_hba.conf; exec postgres -h 0.0.0.0"
     kubectl(a, "create", "namespace", "shop")
-    kubectl(a, "apply", "-nshop", "-f-", stdin=f"{POSTGRES.replace('exec postgres', listen)}---{SHOP}")
+    kubectl(a, "apply", "-nshop", "-f-", stdin=f"{POSTGRES_STATEFULSET.replace('exec postgres', listen)}---{SHOP}")
     lab.wait_for_shop()
     shell(a, f"psql -c '{ROWS}'", "shop")
     first, backup = lab.database(), lab.back_up()
@@ -241,7 +228,7 @@ def test_a_migration_is_rolled_back_and_that_is_undone(lab: Lab) -> None:
     assert lab.database() == first
     skiff(a, *undo, "--yes")
     assert lab.database() == second
-    assert b"shop:2" in kubectl(a, "get", "-nshop", "deployment/shop", "-owide")
+    assert "shop:2" in kubectl(a, "get", "-nshop", "deployment/shop", "-owide")
 
 
 def kill_at(host: Host, text: str, *words: str) -> str:
@@ -258,7 +245,7 @@ def kill_at(host: Host, text: str, *words: str) -> str:
     raise AssertionError(output)
 
 
-def test_an_upgrade_under_the_same_tag_is_rolled_back(lab: Lab) -> None:
+def test_an_upgrade_under_the_same_tag_is_rolled_back(lab: ShopHosts) -> None:
     a = lab.a
     shell(a, "psql -c 'alter table orders rename amount to price'", "shop")
     kubectl(a, "set", "image", "-nshop", "deployment/shop", "shop=skiff.local/shop:1")
@@ -273,7 +260,7 @@ def test_an_upgrade_under_the_same_tag_is_rolled_back(lab: Lab) -> None:
     kubectl(a, "delete", "namespace", "shop")
 
 
-def test_a_workers_volumes_and_mount_point_keep_their_excluded_directories(lab: Lab) -> None:
+def test_a_workers_volumes_and_mount_point_keep_their_excluded_directories(lab: ShopHosts) -> None:
     a, disk = lab.a, f"w:{lab.disk}"
 
     def write(text: str) -> None:

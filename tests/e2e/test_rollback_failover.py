@@ -1,4 +1,4 @@
-"""`make test SUITE=rollback-failover`: a worker is lost between a rollback and the next backup.
+"""`make test SUITE=restores`: a worker is lost between a rollback and the next backup.
 
 The tests share the cluster, and run in order.
 """
@@ -11,13 +11,14 @@ import pytest
 
 from apimachinery import Obj
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from tests.e2e.test_disaster_recovery import join, kubectl, repository_flags, shell, skiff
+from tests.e2e.applications import shell
+from tests.e2e.backups import backup_id, prepare_repository, repository_flags
+from tests.e2e.nodes import join, kubectl, skiff, up
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.restic_repository import create_repository
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.opt_in, pytest.mark.incremental, pytest.mark.timeout(1200)]
 #: It migrates older data, and exits after a moment if they are newer. It has no probe.
 SCRIPT = """
 [ -e /data/schema ] || echo 0 > /data/schema
@@ -44,19 +45,17 @@ def application(version: int) -> Obj:
     return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "app"}, "spec": spec}
 
 
-class Site:
+class UpgradedShop:
     """The application runs on the worker. Version 1 is in the backup `good`, and version 2 in `rejected`."""
 
     def __init__(self, server: Host, worker: Host) -> None:
         self.server, self.worker = server, worker
-        repository = server.directory.with_name("repository")
-        server.directory.with_name("password").write_text("correct horse")
-        create_repository(repository, "correct horse")
-        skiff(server, "up", "--no-kubeconfig", server.cgroup_flag)
+        prepare_repository(server)
+        up(server)
         join(server, worker)
         kubectl(server, "cordon", server.name)
         kubectl(server, "create", "namespace", "shop")
-        skiff(server, "backup", "schedule", "set", *repository_flags(server, repository))
+        skiff(server, "backup", "schedule", "set", *repository_flags(server))
         self.good, self.rejected = self.deploy_and_back_up(1), self.deploy_and_back_up(2)
         kubectl(server, "uncordon", server.name)
 
@@ -66,16 +65,16 @@ class Site:
     def deploy_and_back_up(self, version: int) -> str:
         kubectl(self.server, "apply", "-nshop", "-f-", stdin=json.dumps(application(version)))
         eventually(lambda: self.schema() == str(version), f"version {version} runs", seconds=120, pause=1)
-        return re.findall(r"backup (\w+) is in", skiff(self.server, "backup", "schedule", "run"))[-1]
+        return backup_id(skiff(self.server, "backup", "schedule", "run"))
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def site() -> Iterator[UpgradedShop]:
     with lan_hosts("10.89.57", "a", "w") as hosts:
-        yield Site(*hosts)
+        yield UpgradedShop(*hosts)
 
 
-def test_a_failover_continues_from_the_backup_of_the_rollback(site: Site) -> None:
+def test_a_failover_continues_from_the_backup_of_the_rollback(site: UpgradedShop) -> None:
     skiff(site.server, "rollback", "-nshop", f"--snapshot={site.good}", "--yes")
     assert site.schema() == "1"
     site.worker.lose_power()
@@ -86,11 +85,11 @@ def test_a_failover_continues_from_the_backup_of_the_rollback(site: Site) -> Non
     assert site.schema() == "1"
 
 
-def test_pods_that_crash_after_a_moment_do_not_pass_for_ready(site: Site) -> None:
+def test_pods_that_crash_after_a_moment_do_not_pass_for_ready(site: UpgradedShop) -> None:
     flags = "--pvc=shop/data-app-0", f"--snapshot={site.rejected}", "--overwrite-volumes", "--timeout=0"
     skiff(site.server, "restore", *flags)
     skiff(site.worker, "up", "--no-kubeconfig")
     kubectl(site.server, "wait", f"node/{site.worker.name}", "--for=condition=Ready", "--timeout=180s")
-    eventually(lambda: b"out-of-service" not in kubectl(site.server, "get", "nodes", "-ojson"), "no taint", seconds=60)
+    eventually(lambda: "out-of-service" not in kubectl(site.server, "get", "nodes", "-ojson"), "no taint", seconds=60)
     words = "volumes", "migrate", "shop/data-app-0", f"--to={site.worker.name}", "--wait=30s"
     assert "are Ready" not in skiff(site.server, *words, code=3)

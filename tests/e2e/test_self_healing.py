@@ -7,7 +7,6 @@ import re
 import shutil
 import signal
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
@@ -15,41 +14,8 @@ import yaml
 from skiff.node.config.settings import Layout
 from skiff.node.host import mounts as host_mounts
 from skiff.node.host import systemd
-from tests.e2e.cluster import Cluster, Kubectl, eventually, is_ready
-
-SERVICES = (
-    "etcd",
-    "apiserver",
-    "controller_manager",
-    "scheduler",
-    "containerd",
-    "cri_shim",
-    "kubelet",
-    "kube_proxy",
-    "cluster_dns",
-)
-
-
-def web(replicas: int) -> str:
-    container = {
-        "name": "web",
-        "image": "skiff.local/toolbox:latest",
-        "imagePullPolicy": "IfNotPresent",
-        "command": ["web", "8080"],
-        "readinessProbe": {"httpGet": {"path": "/cgi-bin/hostname", "port": 8080}, "periodSeconds": 1},
-    }
-    template = {
-        "metadata": {"labels": {"app": "web"}},
-        "spec": {"containers": [container], "terminationGracePeriodSeconds": 1},
-    }
-    spec = {"replicas": replicas, "selector": {"matchLabels": {"app": "web"}}, "template": template}
-    service = {"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": 8080}]}
-    return yaml.safe_dump_all(
-        [
-            {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec},
-            {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": service},
-        ]
-    )
+from tests.e2e.applications import ready_pods, web
+from tests.e2e.cluster import SERVICES, Cluster, Kubectl, eventually, is_ready
 
 
 def database() -> str:
@@ -77,10 +43,6 @@ def application(newest: Kubectl, namespace: str) -> str:
 def addresses(kubectl: Kubectl, namespace: str) -> set[str]:
     subsets = kubectl.json("get", "endpoints", "web", "-n", namespace).get("subsets") or []
     return {address["ip"] for subset in subsets for address in subset.get("addresses") or []}
-
-
-def ready_pods(kubectl: Kubectl, namespace: str) -> list[dict[str, Any]]:
-    return [pod for pod in kubectl.pods(namespace, "app=web") if is_ready(pod)]
 
 
 def test_a_deleted_pod_is_replaced_and_endpoints_follow(newest: Kubectl, application: str) -> None:

@@ -17,14 +17,12 @@ import pytest
 
 from contracts.sized_volumes import DRIVER, PoolReport
 from tests.e2e.cluster import eventually
-from tests.e2e.sized_site import SizedSite
-from tests.e2e.test_backup_consistency import ENVIRONMENT, POSTGRES_CHECK
-from tests.e2e.test_disaster_recovery import TOOLS, join, kubectl, skiff
+from tests.e2e.databases import ENVIRONMENT, POSTGRES_CHECK, TOOLS
+from tests.e2e.nodes import SystemLan, join, kubectl, skiff, system_lan, up
+from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.host import Host
-from tests.support.hosts.network import Lan, state_directories
-from tests.support.hosts.system import System
 
-pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.incremental, pytest.mark.timeout(3600)]
 STATE, DISK = Path("/var/lib/skiff"), "/var/lib/disk"
 POOL = f"{DISK}/pool.img"
 REPOSITORY = "--repository=/var/log/repository", "--password-file=/var/log/password"
@@ -47,10 +45,11 @@ CHECK = (
 )
 
 
-class Site(SizedSite):
-    def __init__(self, lan: Lan, directory: Path) -> None:
-        self.lan, self.directory = lan, directory
-        self.hosts: list[Host] = []
+class PooledDatabase(VolumeClient):
+    """PostgreSQL in the PVC `db` of node a. It writes the commits that it acknowledges to a ledger on the host."""
+
+    def __init__(self, lan: SystemLan) -> None:
+        self.lan = lan
         super().__init__(self.add_host("a"))
         assert self.host.system
         self.ledger = self.host.system.logs / "ledger"
@@ -59,11 +58,7 @@ class Site(SizedSite):
         (self.host.system.logs / "password").write_text("correct horse\n")
 
     def add_host(self, name: str) -> Host:
-        system = System(self.directory / name, disks={"state": str(STATE), "pool": DISK})
-        address = f"{self.lan.net}.{len(self.hosts) + 1}"
-        self.hosts.append(Host(STATE, name, namespace=f"{self.lan.name}-{name}", address=address, system=system))
-        self.lan.add(self.hosts[-1])
-        return self.hosts[-1]
+        return self.lan.add_host(name, disks={"state": str(STATE), "pool": DISK})
 
     def acknowledged(self) -> set[str]:
         return set(re.findall(r"[-0-9a-f]{36}", (self.ledger / "acks").read_text()))
@@ -124,26 +119,20 @@ class Site(SizedSite):
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
-    with state_directories() as directory:
-        lan = Lan(directory.name, "10.89.86")
-        lan.create([])
-        site = Site(lan, directory)
-        try:
-            host = site.host
-            skiff(host, "up", "--no-kubeconfig", host.cgroup_flag, "--pool-size=4Gi", f"--pool-file={POOL}")
-            (site.ledger / "acks").touch()
-            (site.ledger / "acks").chmod(0o666)
-            site.claim("db", "400Mi")
-            site.pod("db", DATABASE, PATHS, ENVIRONMENT)
-            site.wait_for_commits()
-            yield site
-        finally:
-            print(site.host.logs())
-            lan.close(site.hosts)
+def site() -> Iterator[PooledDatabase]:
+    with system_lan("10.89.86") as lan:
+        site = PooledDatabase(lan)
+        host = site.host
+        up(host, "--pool-size=4Gi", f"--pool-file={POOL}")
+        (site.ledger / "acks").touch()
+        (site.ledger / "acks").chmod(0o666)
+        site.claim("db", "400Mi")
+        site.pod("db", DATABASE, PATHS, ENVIRONMENT)
+        site.wait_for_commits()
+        yield site
 
 
-def test_a_full_volume_affects_no_other_pod_and_is_reported(site: Site) -> None:
+def test_a_full_volume_affects_no_other_pod_and_is_reported(site: PooledDatabase) -> None:
     with site.undisturbed():
         site.claim("greedy", "100Mi")
         site.pod("greedy")
@@ -156,7 +145,7 @@ def test_a_full_volume_affects_no_other_pod_and_is_reported(site: Site) -> None:
         assert float(capacity) == 256 << 20
 
 
-def test_a_deleted_volume_returns_from_the_trash(site: Site) -> None:
+def test_a_deleted_volume_returns_from_the_trash(site: PooledDatabase) -> None:
     checksum = site.sh("greedy", "sha256sum /data/fill")
     site.remove("greedy")
     skiff(site.host, "volumes", "undelete", "default/greedy")
@@ -165,7 +154,7 @@ def test_a_deleted_volume_returns_from_the_trash(site: Site) -> None:
     site.remove("greedy")
 
 
-def test_expansion_under_load(site: Site) -> None:
+def test_expansion_under_load(site: PooledDatabase) -> None:
     with site.undisturbed():
         site.resize("db", "1Ti")
         site.wait_for_event("db", "larger --pool-size")
@@ -175,7 +164,7 @@ def test_expansion_under_load(site: Site) -> None:
         assert site.sh("db", "df -m /data | awk 'END {print $2}'") == "500"
 
 
-def test_postgresql_recovers_from_twenty_snapshots(site: Site) -> None:
+def test_postgresql_recovers_from_twenty_snapshots(site: PooledDatabase) -> None:
     with site.undisturbed():
         for number in range(1, 21):
             name, expected = f"copy-{number}", site.acknowledged()
@@ -191,7 +180,7 @@ def test_postgresql_recovers_from_twenty_snapshots(site: Site) -> None:
     assert " snapshot " not in skiff(site.host, "volumes", "local")
 
 
-def test_a_full_pool_refuses_snapshots_and_volumes_and_backups_pause_instead(site: Site) -> None:
+def test_a_full_pool_refuses_snapshots_and_volumes_and_backups_pause_instead(site: PooledDatabase) -> None:
     with site.undisturbed(), site.exhausted_pool():
         site.snapshot("refused", "db", wait=False)
         site.wait_for_event("refused", "to keep room for all later writes")
@@ -210,7 +199,7 @@ def test_a_full_pool_refuses_snapshots_and_volumes_and_backups_pause_instead(sit
     site.check_copy("paused", expected)
 
 
-def test_backups_use_snapshots_and_restore(site: Site) -> None:
+def test_backups_use_snapshots_and_restore(site: PooledDatabase) -> None:
     for name in ("restored-1", "restored-2"):  # the second is incremental
         with site.undisturbed():
             expected = site.acknowledged()
@@ -222,7 +211,7 @@ def test_backups_use_snapshots_and_restore(site: Site) -> None:
     skiff(site.host, "backup", "verify", *REPOSITORY)
 
 
-def test_a_standard_volume_is_copied_once_its_pod_has_stopped(site: Site) -> None:
+def test_a_standard_volume_is_copied_once_its_pod_has_stopped(site: PooledDatabase) -> None:
     site.claim("plain", storage_class="standard")
     site.pod("plain")
     describe = "cd /data; sha256sum file; stat -c '%n %u %a %h %Y' file link"
@@ -238,7 +227,7 @@ def test_a_standard_volume_is_copied_once_its_pod_has_stopped(site: Site) -> Non
     site.remove("plain", "converted")
 
 
-def test_a_full_host_disk_and_fstrim_lose_nothing(site: Site) -> None:
+def test_a_full_host_disk_and_fstrim_lose_nothing(site: PooledDatabase) -> None:
     host = site.host
     with site.undisturbed():
         mounts = host.sh("findmnt -rn -t xfs -o TARGET").split()
@@ -256,7 +245,7 @@ def test_a_full_host_disk_and_fstrim_lose_nothing(site: Site) -> None:
 
 
 @pytest.mark.parametrize("has_snapshot", [False, True])
-def test_a_power_loss_loses_no_commit(site: Site, has_snapshot: bool) -> None:
+def test_a_power_loss_loses_no_commit(site: PooledDatabase, has_snapshot: bool) -> None:
     expected = site.acknowledged()
     if has_snapshot:
         site.snapshot("before-power-loss", "db")
@@ -273,7 +262,7 @@ def test_a_power_loss_loses_no_commit(site: Site, has_snapshot: bool) -> None:
         site.kubectl("delete", "volumesnapshot", "before-power-loss")
 
 
-def test_an_upgrade_and_a_larger_pool_disturb_nothing(site: Site) -> None:
+def test_an_upgrade_and_a_larger_pool_disturb_nothing(site: PooledDatabase) -> None:
     with site.undisturbed():
         driver = site.driver()
         skiff(site.host, "upgrade")
@@ -296,7 +285,7 @@ print("midway" if os.listdir(work) else "afterwards")
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.01, 0.03])
-def test_the_driver_is_killed_in_each_operation(site: Site, delay: float) -> None:
+def test_the_driver_is_killed_in_each_operation(site: PooledDatabase, delay: float) -> None:
     @contextmanager
     def killed(operation: str) -> Iterator[None]:
         pid = site.driver()
@@ -336,7 +325,7 @@ def test_the_driver_is_killed_in_each_operation(site: Site, delay: float) -> Non
 
 
 @pytest.mark.skipif(not os.environ.get("SKIFF_TEST_SNAPSHOT_CONTROLLER"), reason="needs SNAPSHOT_CONTROLLER")
-def test_upstreams_snapshot_controller_can_run_too(site: Site) -> None:
+def test_upstreams_snapshot_controller_can_run_too(site: PooledDatabase) -> None:
     command = os.environ["SKIFF_TEST_SNAPSHOT_CONTROLLER"], f"--kubeconfig={site.host.kubeconfig}", "--v=2"
     launcher = "sh", "-c", 'echo $$; exec timeout 900 "$@" 2> /var/log/snapshot-controller.log', "sh"
     with site.host.popen(*launcher, *command, stdout=subprocess.PIPE) as upstream:
@@ -363,7 +352,7 @@ def test_upstreams_snapshot_controller_can_run_too(site: Site) -> None:
     assert " snapshot " not in skiff(site.host, "volumes", "local")
 
 
-def test_volumes_go_only_to_nodes_whose_pools_have_room(site: Site) -> None:
+def test_volumes_go_only_to_nodes_whose_pools_have_room(site: PooledDatabase) -> None:
     worker = site.add_host("b")
     join(site.host, worker)
     assert "--pool-size" in skiff(site.host, "volumes", "migrate", "default/db", "--to=b", code=1)
@@ -379,7 +368,7 @@ def test_volumes_go_only_to_nodes_whose_pools_have_room(site: Site) -> None:
     site.kubectl("delete", "node/b")
 
 
-def test_a_restored_datastore_tells_which_snapshots_are_gone(site: Site) -> None:
+def test_a_restored_datastore_tells_which_snapshots_are_gone(site: PooledDatabase) -> None:
     site.snapshot("deleted-later", "db")
     skiff(site.host, "backup", "create", "/var/log/before.tar")
     site.kubectl("delete", "volumesnapshot", "deleted-later")
@@ -394,7 +383,7 @@ def test_a_restored_datastore_tells_which_snapshots_are_gone(site: Site) -> None
     skiff(site.host, "volumes", "purge", f"--snapshot={orphan}", "--yes")
 
 
-def test_volumes_move_with_their_directory_and_can_be_read_without_skiff(site: Site) -> None:
+def test_volumes_move_with_their_directory_and_can_be_read_without_skiff(site: PooledDatabase) -> None:
     skiff(site.host, "volumes", "set-directory", f"{DISK}/volumes", "--yes")
     site.check_database()
     skiff(site.host, "down")
@@ -406,7 +395,7 @@ def test_volumes_move_with_their_directory_and_can_be_read_without_skiff(site: S
     site.check_database()
 
 
-def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_device(site: Site) -> None:
+def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_device(site: PooledDatabase) -> None:
     old, expected = site.host, site.acknowledged()
     capacity = site.get("pvc/db")["status"]["capacity"]["storage"]
     skiff(old, "backup", "create", *REPOSITORY)
@@ -425,7 +414,7 @@ def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_devi
     site.ledger = new.system.logs / "ledger"
     (site.ledger / "acks").write_text("\n".join([*expected, ""]))
     skiff(new, "restore", *REPOSITORY, "--yes")
-    skiff(new, "up", "--no-kubeconfig", new.cgroup_flag)
+    up(new)
     site.check_database()
     assert site.sh("db", "df -m /data | awk 'END {print $2}'") + "Mi" == capacity
     kubectl(new, "delete", "pod/db")

@@ -19,8 +19,8 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import Cluster, Kubectl, eventually, is_ready
-from tests.e2e.test_self_healing import SERVICES, web
+from tests.e2e.applications import web
+from tests.e2e.cluster import SERVICES, Cluster, Kubectl, eventually, is_ready
 
 pytestmark = pytest.mark.opt_in
 SECONDS = int(os.environ.get("N") or 300)

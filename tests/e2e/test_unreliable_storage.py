@@ -1,6 +1,6 @@
 """Pods on a NAS that stops responding and on a directory that disappears.
 
-Run by `make test SUITE=unreliable-storage`.
+Run by `make test SUITE=volumes`.
 """
 
 import json

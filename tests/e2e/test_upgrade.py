@@ -19,10 +19,9 @@ import pytest
 
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
+from tests.e2e.applications import APPLICATION, WITHOUT_HOOKS, ready_pods, shell, web
+from tests.e2e.backups import repository_flags
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, kubectls
-from tests.e2e.test_backup import APPLICATION, WITHOUT_HOOKS
-from tests.e2e.test_disaster_recovery import repository_flags, shell
-from tests.e2e.test_self_healing import ready_pods, web
 from tests.support.backup_commands import subcommand
 from tests.support.hosts.host import SKIFF
 from tests.support.restic_repository import create_repository

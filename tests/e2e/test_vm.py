@@ -14,9 +14,8 @@ import yaml
 
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
+from tests.e2e.applications import apply, ready_pods, web
 from tests.e2e.cluster import Kubectl, eventually
-from tests.e2e.test_pods import apply
-from tests.e2e.test_self_healing import ready_pods, web
 from tests.e2e.virtual_machine import Machine
 from tests.support.device_plugin import DevicePlugin
 

@@ -1,172 +1,33 @@
-"""`make test SUITE=volume-transfers`: PostgreSQL under pgbench is migrated, drained and failed over on three nodes.
+"""`make test SUITE=volumes`: PostgreSQL under pgbench is migrated, drained and failed over on three nodes.
 
 The pods run the programs of the conda environment SKIFF_TEST_TOOLS. The tests share the cluster, and run in order.
 SKIFF_TEST_CLASS=sized gives the workers pools, and the application volumes in them.
 """
 
-import json
-import os
 import re
-import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
-from apimachinery import Obj, timestamps
+from apimachinery import timestamps
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from contracts.volume_records import FAILOVER_MAX_AGE, REPLICATE, REPLICATION_INTERVAL, Hold
-from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from kubeclient.kubeconfig import KubeConfig
-from skiff.storage.cluster import Volume
-from tests.e2e.test_backup_consistency import ENVIRONMENT, POSTGRES_CHECK
-from tests.e2e.test_disaster_recovery import TOOLS, join, kubectl, shell, skiff
-from tests.support.hosts.host import Host
+from tests.e2e.nodes import kubectl, skiff
+from tests.e2e.pgbench_cluster import CLAIM, STORAGE_CLASS, PgbenchCluster
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.timeout(1800)]
-CLAIM = "default/data-app-0"
-STORAGE_CLASS = os.environ.get("SKIFF_TEST_CLASS") or "standard"
-POSTGRES = """
-[ -d $PGDATA ] || { initdb --no-sync -U postgres; echo 'host all all all trust' >> $PGDATA/pg_hba.conf; }
-rm -f $PGDATA/postmaster.pid; postgres -k /tmp -h '*' -c max_wal_size=64MB -c min_wal_size=32MB &
-trap 'pg_ctl -m fast stop' TERM; wait
-"""
-#: Counts in a mapped file, without a system call that would change its timestamps, and reports to the host.
-MAPPED_COUNTER = """
-import mmap, os, signal, sys, time
-file = os.open("/mapped/counter", os.O_RDWR | os.O_CREAT); os.ftruncate(file, 8)
-counter = memoryview(mmap.mmap(file, 8)).cast("q")
-ledger = open("/ledger/counter", "a", 1)
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(print(counter[0], file=ledger)))
-print(counter[0], file=ledger)
-while True: counter[0] += 1; time.sleep(0.05)
-"""
-
-
-def application(ledger: Path, size: str) -> Obj:
-    paths = {"/opt": TOOLS, str(TOOLS): TOOLS, "/host": "/usr", "/ledger": ledger}
-    paths |= {path: path for path in ("/lib", "/lib64") if os.path.isdir(path)}
-    mounts: list[Obj] = [{"name": f"v{i}", "mountPath": p, "readOnly": p != "/ledger"} for i, p in enumerate(paths)]
-    mounts += [{"name": name, "mountPath": f"/{name}"} for name in ("data", "mapped")]
-    common = {"image": TOOLBOX_IMAGE, "volumeMounts": mounts}
-    postgres = {
-        "name": "app",
-        "command": ["sh", "-ec", POSTGRES],
-        "env": [{"name": name, "value": value} for name, value in ENVIRONMENT.items()],
-        "readinessProbe": {"tcpSocket": {"port": 5432}, "periodSeconds": 1},
-    }
-    pod = {
-        "securityContext": {"runAsUser": 65534},
-        "containers": [
-            common | postgres,
-            common | {"name": "mmap", "command": ["/host/bin/python3", "-c", MAPPED_COUNTER]},
-        ],
-        "volumes": [{"name": f"v{i}", "hostPath": {"path": str(path)}} for i, path in enumerate(paths.values())],
-    }
-    claim: Obj = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
-    claim["storageClassName"] = STORAGE_CLASS
-    spec = {
-        "selector": {"matchLabels": {"app": "app"}},
-        "template": {"metadata": {"labels": {"app": "app"}}, "spec": pod},
-        "volumeClaimTemplates": [{"metadata": {"name": name}, "spec": claim} for name in ("data", "mapped")],
-    }
-    return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "app"}, "spec": spec}
-
-
-class Site:
-    """The control-plane node a, which takes no pods, and the workers b and c."""
-
-    def __init__(self, hosts: list[Host], size: str = "400Mi", pool: str = "3Gi") -> None:
-        self.a, *self.workers = hosts
-        self.ledger = self.a.directory.with_name("ledger")
-        self.ledger.mkdir()
-        self.ledger.chmod(0o777)
-        skiff(self.a, "up", "--no-kubeconfig", self.a.cgroup_flag, "--node-taint=control=only:NoSchedule")
-        for worker in self.workers:
-            join(self.a, worker)
-            if STORAGE_CLASS == "sized":
-                skiff(worker, "up", f"--pool-size={pool}")
-        kubectl(self.a, "create", "-f-", stdin=json.dumps(application(self.ledger, size)))
-        kubectl(self.a, "create", "service", "clusterip", "app", "--tcp=5432")
-        self.address = self.get("service/app")["spec"]["clusterIP"]
-        shell(self.a, "pgbench -qi -s 5 -I dtGvp; echo done")
-
-    def get(self, resource: str) -> Obj:
-        return json.loads(kubectl(self.a, "get", resource, "-ojson"))
-
-    def volume(self) -> Volume:
-        return next(volume for volume in map(Volume, self.get("pv")["items"]) if str(volume.claim) == CLAIM)
-
-    def current_and_other(self) -> list[Host]:
-        node = self.volume().node
-        return sorted(self.workers, key=lambda worker: worker.name != node)
-
-    def query(self, sql: str) -> str:
-        command = TOOLS / "bin/psql", f"host={self.address} user=postgres connect_timeout=3", "-Atc", sql
-        return eventually(lambda: self.a.run(*command, check=False).stdout.strip(), sql, seconds=300, pause=1)
-
-    def check_intact(self, node: Host) -> None:
-        self.query("select 1")
-        assert self.get("pod/app-0")["spec"]["nodeName"] == node.name
-        assert shell(self.a, POSTGRES_CHECK[POSTGRES_CHECK.index("pg_amcheck") :]) == "500000|t"
-
-    def wait_for_replica(self, after: float = 0.0) -> None:
-        def is_replicated() -> bool:
-            replicas = [Volume(volume).record.replica for volume in self.get("pv")["items"]]
-            return all(replica and replica.time > after for replica in replicas)
-
-        eventually(is_replicated, "a replica of each volume", seconds=300, pause=2)
-
-    @contextmanager
-    def pgbench(self) -> Iterator[subprocess.Popen[str]]:
-        """Runs until the server stops."""
-        before = self.query("select count(*) from pgbench_history")
-        command = (
-            TOOLS / "bin/pgbench",
-            "-h",
-            self.address,
-            "-U",
-            "postgres",
-            "-n",
-            "-R",
-            "20",
-            "-T",
-            "1500",
-            "postgres",
-        )
-        with self.a.popen(*command, stdout=subprocess.PIPE) as process:
-            try:
-                eventually(lambda: self.query("select count(*) from pgbench_history") != before, "pgbench runs")
-                yield process
-            finally:
-                process.kill()
-
-    @contextmanager
-    def losing_nothing(self) -> Iterator[None]:
-        """Checks that the pod, which must restart once, keeps each acknowledged commit and each mapped write."""
-        before = int(self.query("select count(*) from pgbench_history"))
-        (counter := self.ledger / "counter").write_text("")
-        with self.pgbench() as process:
-            yield
-            [acknowledged] = re.findall(r"actually processed: (\d+)", process.communicate(timeout=60)[0])
-        kept = int(self.query("select count(*) from pgbench_history")) - before
-        eventually(lambda: len(counter.read_text().split()) == 2, "the counter has restarted")
-        stopped, started = map(int, counter.read_text().split())
-        print(f"commits: {acknowledged} acknowledged, {kept} kept; mapped writes: {stopped} made, {started} kept")
-        assert 0 < int(acknowledged) <= kept
-        assert 0 < stopped == started
+pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.incremental, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def site() -> Iterator[PgbenchCluster]:
     with lan_hosts("10.89.93", "a", "b", "c") as hosts:
-        yield Site(hosts)
+        yield PgbenchCluster(hosts)
 
 
-def test_a_migration_that_cannot_work_stops_nothing(site: Site) -> None:
+def test_a_migration_that_cannot_work_stops_nothing(site: PgbenchCluster) -> None:
     pod = site.get("pod/app-0")["metadata"]["uid"]
     reason = "no working pool" if STORAGE_CLASS == "sized" else "untolerated taint"
     assert reason in skiff(site.a, "volumes", "migrate", CLAIM, "--to=a", code=1)
@@ -178,7 +39,7 @@ def test_a_migration_that_cannot_work_stops_nothing(site: Site) -> None:
     assert site.get("pod/app-0")["metadata"]["uid"] == pod
 
 
-def test_only_an_administrators_own_connection_starts_an_agent(site: Site) -> None:
+def test_only_an_administrators_own_connection_starts_an_agent(site: PgbenchCluster) -> None:
     worker, other = site.workers
     upgrade = "curl", "-sk", "--noproxy", "*", "-m20", "-XPOST", "-HConnection: upgrade", "-HUpgrade: skiff-storage/1"
     pem = site.ledger / "client.pem"
@@ -191,7 +52,7 @@ def test_only_an_administrators_own_connection_starts_an_agent(site: Site) -> No
         assert "subresource(s)=[storage]" in other.run(*upgrade, "--cert", pem, f"https://{url}").stdout
 
 
-def test_a_migration_loses_nothing(site: Site) -> None:
+def test_a_migration_loses_nothing(site: PgbenchCluster) -> None:
     old, new = site.current_and_other()
     claim = site.get("pvc/data-app-0")["metadata"]["uid"]
     with site.losing_nothing():
@@ -201,7 +62,7 @@ def test_a_migration_loses_nothing(site: Site) -> None:
     assert skiff(old, "volumes", "local").count(" migrated ") == 2
 
 
-def test_a_drain_moves_a_replicated_volume(site: Site) -> None:
+def test_a_drain_moves_a_replicated_volume(site: PgbenchCluster) -> None:
     old, new = site.current_and_other()
     with site.losing_nothing():
         kubectl(site.a, "annotate", "pvc/data-app-0", f"{REPLICATE}=true", f"{REPLICATION_INTERVAL}=45s")
@@ -212,7 +73,7 @@ def test_a_drain_moves_a_replicated_volume(site: Site) -> None:
     kubectl(site.a, "uncordon", old.name)
 
 
-def test_one_command_brings_it_back_after_a_power_loss(site: Site) -> None:
+def test_one_command_brings_it_back_after_a_power_loss(site: PgbenchCluster) -> None:
     old, new = site.current_and_other()
     skiff(site.a, "backup", "create", str(site.ledger / "before.tar"))
     with site.pgbench():
@@ -231,7 +92,7 @@ def test_one_command_brings_it_back_after_a_power_loss(site: Site) -> None:
     site.query("create table only_on_the_new_node ()")
 
 
-def test_a_datastore_from_before_the_failover_starts_no_pod_on_the_old_copy(site: Site) -> None:
+def test_a_datastore_from_before_the_failover_starts_no_pod_on_the_old_copy(site: PgbenchCluster) -> None:
     new, old = site.current_and_other()
     skiff(new, "down")
     skiff(site.a, "restore", str(site.ledger / "before.tar"), "--yes")
@@ -250,7 +111,7 @@ def test_a_datastore_from_before_the_failover_starts_no_pod_on_the_old_copy(site
     assert skiff(old, "volumes", "local").count(" diverged ") == 2
 
 
-def test_the_taint_promotes_a_replica_only_with_a_maximum_age_and_the_old_node_returns(site: Site) -> None:
+def test_the_taint_promotes_a_replica_only_with_a_maximum_age_and_the_old_node_returns(site: PgbenchCluster) -> None:
     old, new = site.current_and_other()
     site.wait_for_replica()
     old.lose_power()

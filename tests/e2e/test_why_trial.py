@@ -1,4 +1,4 @@
-"""Scores `skiffctl why` on applications with real nginx, Redis, PostgreSQL and Flask: `make test SUITE=why-trial`.
+"""Scores `skiffctl why` on applications with real nginx, Redis, PostgreSQL and Flask: `make test SUITE=why`.
 
 A cause counts as named if the exit code is 1 and the output matches. The namespaces' names reveal nothing.
 """

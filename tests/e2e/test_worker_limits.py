@@ -1,4 +1,4 @@
-"""`make test SUITE=worker-limits`: a worker's excess fails only its own part of a backup.
+"""`make test SUITE=backups`: a worker's excess fails only its own part of a backup.
 
 The tests share a cluster, and run in order. The repository is on a small tmpfs.
 """
@@ -14,16 +14,15 @@ from pathlib import Path
 
 import pytest
 
-from skiff.backup import worker_passwords
 from skiff.node.config.component_processes import storage_agent_command
 from skiff.node.config.settings import Layout
-from tests.e2e.test_disaster_recovery import deploy, deploy_movable, join, repository_flags, shell, skiff
+from tests.e2e.applications import deploy, deploy_movable, shell
+from tests.e2e.backups import prepare_repository, repository_flags
+from tests.e2e.nodes import join, skiff, up
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
-from tests.support.restic_repository import create_repository
 
-pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1800)]
-PASSWORD = "correct horse"
+pytestmark = [pytest.mark.opt_in, pytest.mark.incremental, pytest.mark.timeout(1800)]
 #: Responds to the first call with a message of 8 MB, which has eight million values.
 HOSTILE_AGENT = """import socket, msgspec
 peer = socket.socket(fileno=0)
@@ -42,9 +41,6 @@ def repository() -> Iterator[Path]:
     with tempfile.TemporaryDirectory() as disk:
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200m", "tmpfs", disk], check=True)
         try:
-            create_repository(Path(disk, "repository"), PASSWORD)
-            for node in ("w", "x"):
-                create_repository(Path(disk, f"repository/worker-{node}"), worker_passwords.derive(PASSWORD, node))
             yield Path(disk, "repository")
         finally:
             subprocess.run(["umount", disk], check=True)
@@ -55,15 +51,12 @@ def hosts(repository: Path) -> Iterator[list[Host]]:
     """The control-plane node a, and the workers w and x. While the file `hostile` exists, w runs it as its agent."""
     with lan_hosts("10.89.127", "a", "w", "x") as created:
         a, w, x = created
-        a.directory.with_name("password").write_text(PASSWORD)
+        prepare_repository(a, "w", "x", location=repository)
         hostile, script = a.directory.with_name("hostile"), a.directory.with_name("agent.sh")
         real = shlex.join(storage_agent_command(Layout.of(w.directory)))
         script.write_text(f"[ -e {hostile} ] && exec {sys.executable} {hostile}\nexec {real}\n")
-        skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
-        output = a.skiff("token", "create").stdout
-        words = output[output.index("join --") :].splitlines()[0].split()
-        agent_flag = f"--extra-config=kubelet.storage-agent-command=/bin/sh {script}"
-        skiff(w, *words, "--no-kubeconfig", w.cgroup_flag, agent_flag)
+        up(a)
+        join(a, w, node_flags=[f"--extra-config=kubelet.storage-agent-command=/bin/sh {script}"])
         join(a, x)
         deploy(a, w)
         deploy_movable(a, x)

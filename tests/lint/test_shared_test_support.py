@@ -1,4 +1,4 @@
-"""Tests and tools create hosts in one way, and poll in one way."""
+"""Tests and tools create hosts in one way, poll in one way, and share code through modules that are not tests."""
 
 import ast
 import re
@@ -13,8 +13,8 @@ CREATES_NAMESPACES = {
     "tests/addons/test_standard_paths.py": "another runtime's pod, inside a host",
     "tests/chaos/lifecycle/__main__.py": "encloses all hosts, so that the kernel cleans up",
     "tests/docker_reference/engine.py": "confines the mounts of debootstrap",
-    "tests/e2e/test_backup_consistency.py": "confines a restored database",
-    "tests/e2e/test_disaster_recovery.py": "gives the S3 server its own /tmp",
+    "tests/e2e/backups.py": "gives the S3 server its own /tmp",
+    "tests/e2e/databases.py": "confines a restored database",
     "tests/integration/test_power_loss.py": "hides one mount",
     "tests/networks/firewall_programs.py": "confines a daemon on a host",
     "tests/unit/kubelet/test_bridge_repair.py": "a shell script with pods",
@@ -60,3 +60,33 @@ def test_the_shared_helper_is_used(is_copy: Callable[[str], bool], example: str,
         and is_copy(path.read_text())
     ]
     assert not copies, f"use {next(iter(exceptions))}; see CONTRIBUTING.md"
+
+
+def imported_test_modules(source: str) -> list[str]:
+    names = []
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            names += [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            names += [f"{node.module or ''}.{alias.name}" for alias in node.names]
+    return [name for name in names if re.search(r"(^|\.)test_", name)]
+
+
+@pytest.mark.parametrize(
+    "source",
+    ["from tests.e2e.test_pods import apply", "from tests.e2e import test_pods", "import tests.e2e.test_pods"],
+)
+def test_each_form_of_import_is_found(source: str) -> None:
+    assert imported_test_modules(source)
+    assert not imported_test_modules(source.replace("test_pods", "applications"))
+
+
+def test_cluster_tests_and_benchmarks_import_no_test_file() -> None:
+    """CI runs few of them, so nobody would notice that a change to one test has broken the others."""
+    found = [
+        f"{path.relative_to(ROOT)}: {name}"
+        for path in tracked("tests/e2e/*.py", "tools/bench/*.py")
+        if re.search(r"[ .]test_\w+(?![\w(])", source := path.read_text())  # parsing all files would take seconds
+        for name in imported_test_modules(source)
+    ]
+    assert not found, "move what they share into a module such as tests/e2e/nodes.py"

@@ -42,7 +42,7 @@ def test_every_package_is_checked_and_tested() -> None:
 
 @pytest.mark.slow
 def test_a_change_selects_the_suites_of_the_code_that_depends_on_it() -> None:
-    related, storage = related_files(ROOT), {"volume-transfers", "cluster-backups", "sized-volumes"}
+    related, storage = related_files(ROOT), {"volumes", "backups", "sized-volumes"}
     for file, expected in {
         "contracts/volume_records.py": storage,
         "contracts/storage_operations.py": storage,

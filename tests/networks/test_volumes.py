@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.e2e.test_disaster_recovery import deploy_movable, shell
+from tests.e2e.applications import deploy_movable, shell
 from tests.networks import layouts
 from tests.networks.topology import Topology
 

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 from skiff.node.config.settings import Layout
-from tests.e2e.test_disaster_recovery import deploy
+from tests.e2e.applications import deploy
 from tests.support.backup_commands import subcommand
 from tests.support.hosts.host import SKIFF
 from tests.support.hosts.network import lan_hosts

@@ -14,15 +14,16 @@ from pathlib import Path
 
 from kubelet.volumes.local_path_store import pod_mount_points
 from skiff.node.config.settings import Layout
-from tests.e2e.test_disaster_recovery import TOOLS, kubectl, skiff
-from tests.e2e.test_volume_transfers import CLAIM, Site
+from tests.e2e.databases import TOOLS
+from tests.e2e.nodes import kubectl, skiff
+from tests.e2e.pgbench_cluster import CLAIM, PgbenchCluster
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
 
 GAPS = "select mtime - lag(mtime) over (order by mtime) as gap from pgbench_history where mtime > '{since}'"
 
 
-def downtime(site: Site, disruption: Callable[[], object]) -> tuple[float, object]:
+def downtime(site: PgbenchCluster, disruption: Callable[[], object]) -> tuple[float, object]:
     """Returns the seconds without a commit, and the result of `disruption`."""
 
     def wait_for_commits(since: str) -> str:
@@ -36,7 +37,7 @@ def downtime(site: Site, disruption: Callable[[], object]) -> tuple[float, objec
     return float(site.query(f"select extract(epoch from max(gap)) from ({GAPS.format(since=since)}) gaps")), result
 
 
-def measure(site: Site) -> tuple[float, float, float]:
+def measure(site: PgbenchCluster) -> tuple[float, float, float]:
     """Returns the downtime of a restart and of a migration, and the time of the latter's first full copy."""
     old = site.current_and_other()[0]
     restart, _ = downtime(site, partial(kubectl, site.a, "delete", "pod/app-0"))
@@ -53,7 +54,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     rounds = parser.parse_args().rounds
     with lan_hosts("10.89.91", "a", "b", "c") as hosts:
-        site = Site(hosts, size="3Gi", pool="7Gi")
+        site = PgbenchCluster(hosts, size="3Gi", pool="7Gi")
         [volume] = pod_mount_points(site.volume().name, Layout.of(site.current_and_other()[0].directory).kubelet_root)
         for index in range(200):
             Path(volume, f"media-{index}").write_bytes(os.urandom(10_000_000))

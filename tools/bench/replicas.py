@@ -26,7 +26,7 @@ from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from kubelet.volumes.local_path_store import pod_mount_points
 from skiff.node.config.settings import Layout
 from skiff.storage.cluster import Volume
-from tests.e2e.test_disaster_recovery import kubectl
+from tests.e2e.nodes import kubectl
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
@@ -66,7 +66,7 @@ class Cost(NamedTuple):
     memory_mb: float
 
 
-class Site:
+class ReplicatingPair:
     """The control-plane node a has the volumes, and the worker b their replicas."""
 
     def __init__(self, hosts: Sequence[Host], skiff: Path, storage_class: str) -> None:
@@ -212,7 +212,7 @@ class Workload(NamedTuple):
     changes: dict[str, Callable[[], None]]
 
 
-def create_workload(site: Site, name: str, scale: float) -> Workload:
+def create_workload(site: ReplicatingPair, name: str, scale: float) -> Workload:
     root, count = site.deploy(name), int(200_000 * scale)
     (root / "idle").touch()
     changes: dict[str, Callable[[], None]]
@@ -227,7 +227,7 @@ def create_workload(site: Site, name: str, scale: float) -> Workload:
     return Workload(name, root, changes)
 
 
-def measure_cycles(site: Site, workload: Workload, version: str) -> dict[str, Cost]:
+def measure_cycles(site: ReplicatingPair, workload: Workload, version: str) -> dict[str, Cost]:
     """Begins with an idle application and a current replica."""
     name, costs, prefix = workload.name, {}, list[str | Path]()
     if name == "large":
@@ -247,7 +247,7 @@ def measure_cycles(site: Site, workload: Workload, version: str) -> dict[str, Co
     return costs
 
 
-def measure_plain_tools(site: Site, workload: Workload) -> None:
+def measure_plain_tools(site: ReplicatingPair, workload: Workload) -> None:
     """rsync updates the replica itself, which is of no use afterwards."""
     rsync = "rsync", "-aHAX", "--inplace", "--no-whole-file", f"{workload.root}/", site.replica(workload.name)
     restic = "restic", "--no-cache", f"--repo={site.b.directory / workload.name}"
@@ -259,7 +259,7 @@ def measure_plain_tools(site: Site, workload: Workload) -> None:
         site.measure(f"{workload.name}: {title}, restic", *restic, "backup", workload.root)
 
 
-def measure_million(site: Site, count: int) -> None:
+def measure_million(site: ReplicatingPair, count: int) -> None:
     root = site.deploy("million")
     write_small(root, range(count))
     site.replicate("million: first copy", "million")
@@ -303,7 +303,9 @@ def main() -> None:
     with lan_hosts("10.89.93", "a", "b") as hosts, ExitStack() as disks:
         for host in hosts:
             disks.enter_context(own_disk(host, options.filesystem))
-        site = Site(hosts, options.baseline / ".venv/bin/skiff" if options.baseline else SKIFF, options.storage_class)
+        site = ReplicatingPair(
+            hosts, options.baseline / ".venv/bin/skiff" if options.baseline else SKIFF, options.storage_class
+        )
         print_row("", Cost._fields)
         workloads = [create_workload(site, name, options.scale) for name in options.workloads if name != "million"]
         baseline: dict[str, Cost] = {}
@@ -321,7 +323,7 @@ def main() -> None:
                     pairs = zip(cost, baseline[title], strict=True)
                     print_row(f"{title}, ratio", [new / old if old else "-" for new, old in pairs])
         print(site.a.skiff("volumes", "status").stdout)
-        print(kubectl(site.a, "get", "events", "--field-selector=type=Warning").decode(), flush=True)
+        print(kubectl(site.a, "get", "events", "--field-selector=type=Warning"), flush=True)
         for workload in () if options.no_plain_tools else workloads:
             measure_plain_tools(site, workload)
         if "million" in options.workloads:

@@ -10,7 +10,7 @@ import statistics
 import time
 
 from skiff.node.config.settings import Layout
-from tests.e2e.test_disaster_recovery import deploy, shell
+from tests.e2e.applications import deploy, shell
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
 

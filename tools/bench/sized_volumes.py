@@ -9,9 +9,9 @@ import re
 import statistics
 
 from tests.e2e.cluster import eventually
-from tests.e2e.sized_site import SizedSite
-from tests.e2e.test_backup_consistency import ENVIRONMENT
-from tests.e2e.test_disaster_recovery import TOOLS, skiff
+from tests.e2e.databases import ENVIRONMENT, TOOLS
+from tests.e2e.nodes import up
+from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.network import lan_hosts
 
 CLASSES = "standard", "sized"
@@ -19,7 +19,7 @@ DATABASE = "initdb -U postgres; pg_ctl -w start -o '-k /tmp'; pgbench -qi -s 20;
 PATHS = {"/opt": TOOLS, str(TOOLS): TOOLS} | {path: path for path in ("/lib", "/lib64") if os.path.isdir(path)}
 
 
-def transactions_per_second(site: SizedSite, pod: str, seconds: int) -> float:
+def transactions_per_second(site: VolumeClient, pod: str, seconds: int) -> float:
     """The checkpoint afterwards keeps one round's writes out of the next."""
     output = site.sh(pod, f"pgbench -n -c 4 -T {seconds}; psql -qc checkpoint")
     return float(re.findall(r"tps = (\S+)", output)[0])
@@ -32,8 +32,8 @@ def main() -> None:
     options = parser.parse_args()
     ratios = []
     with lan_hosts("10.89.85", "a") as [host]:
-        skiff(host, "up", "--no-kubeconfig", host.cgroup_flag, "--pool-size=4Gi")
-        site = SizedSite(host)
+        up(host, "--pool-size=4Gi")
+        site = VolumeClient(host)
         eventually(lambda: site.get("storageclass/sized"), "the StorageClass")
         for name in CLASSES:
             site.claim(name, "3Gi", storage_class=name)

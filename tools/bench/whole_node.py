@@ -23,7 +23,7 @@ from component_base.processes import read_text_or_empty
 from contracts.problems import INTERVAL_SECONDS
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import eventually
-from tests.e2e.sized_site import SizedSite
+from tests.e2e.volume_client import VolumeClient
 from tests.support.backup_commands import subcommand
 from tests.support.hosts.block_io import block_io, drop_cached_pages
 from tests.support.hosts.host import Host
@@ -37,7 +37,7 @@ PASSWORD_FLAG = "--password-file=/etc/password"
 
 
 @dataclass
-class Node(SizedSite):
+class Node(VolumeClient):
     skiff: Path
 
     def process_files(self, name: str) -> list[str]:

@@ -12,8 +12,9 @@ import pytest
 from apimachinery import Obj
 from contracts.maintenance import NAME
 from contracts.storage_operations import Phase
-from tests.e2e.maintenance_site import Site
-from tests.e2e.test_disaster_recovery import TOOLS, join, skiff
+from tests.e2e.databases import TOOLS
+from tests.e2e.maintenance_site import MaintainedCluster
+from tests.e2e.nodes import join, skiff
 from tests.support.hosts.guest import GuestSpec
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
@@ -24,24 +25,24 @@ pytestmark = pytest.mark.timeout(3600)
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def site() -> Iterator[MaintainedCluster]:
     guests = dict.fromkeys("ab", GuestSpec(shared=[TOOLS]))
     with lan_hosts("10.89.65", "a", "b", "client", guests=guests) as (a, b, client):
         skiff(a, "up", "--no-kubeconfig")
         join(a, b)
-        created = Site([a, b], client)
+        created = MaintainedCluster([a, b], client)
         created.deploy()
         yield created
 
 
 @pytest.fixture(scope="module")
-def package(site: Site) -> Path:
+def package(site: MaintainedCluster) -> Path:
     edits = {"kubelet/__main__.py": lambda text: f"{text}# another version\n"}
     return derive_package(site.first.directory.parent, 2, edits=edits)
 
 
 @pytest.fixture(scope="module")
-def broken(site: Site) -> Path:
+def broken(site: MaintainedCluster) -> Path:
     edits = {"kubelet/__main__.py": lambda _: "raise SystemExit(1)\n"}
     return derive_package(site.first.directory.parent, 3, edits=edits)
 
@@ -52,14 +53,14 @@ def versions(node: Host) -> set[str]:
     return set(re.findall(r"/opt/skiff-cluster/([^/]+)/", text))
 
 
-def test_a_node_that_would_not_start_at_boot_is_rejected(site: Site) -> None:
+def test_a_node_that_would_not_start_at_boot_is_rejected(site: MaintainedCluster) -> None:
     a, b = site.nodes
     skiff(a, "install")
     assert re.findall(r"node (\w): it would not start", skiff(a, "node", "reboot", "--all", "--yes", code=1)) == ["b"]
     skiff(b, "install")
 
 
-def test_all_nodes_reboot(site: Site) -> None:
+def test_all_nodes_reboot(site: MaintainedCluster) -> None:
     def final_status() -> Obj | None:
         status = site.get(f"clustermaintenance/{NAME}")["status"]
         print(status.get("message"), flush=True)
@@ -80,7 +81,7 @@ def test_all_nodes_reboot(site: Site) -> None:
     assert not site.cordoned()
 
 
-def test_a_broken_package_stops_at_the_first_node_which_rolls_back(site: Site, broken: Path) -> None:
+def test_a_broken_package_stops_at_the_first_node_which_rolls_back(site: MaintainedCluster, broken: Path) -> None:
     a, b = site.nodes
     with site.losing_no_commit(restarts=0):
         output = skiff(a, "upgrade", "--all", "--yes", str(broken), code=1)
@@ -92,7 +93,7 @@ def test_a_broken_package_stops_at_the_first_node_which_rolls_back(site: Site, b
     eventually(lambda: alert in a.skiff("alerts", "list", check=False).stdout, "the alert", seconds=200, pause=15)
 
 
-def test_all_nodes_upgrade(site: Site, package: Path) -> None:
+def test_all_nodes_upgrade(site: MaintainedCluster, package: Path) -> None:
     with site.losing_no_commit(restarts=0):
         skiff(site.first, "upgrade", "--all", "--yes", str(package))
     for node in site.nodes:
@@ -101,7 +102,7 @@ def test_all_nodes_upgrade(site: Site, package: Path) -> None:
     assert skiff(site.first, "upgrade", "--all").count("already") == len(site.nodes)
 
 
-def test_a_damaged_file_or_a_full_disk_changes_no_node(site: Site, broken: Path) -> None:
+def test_a_damaged_file_or_a_full_disk_changes_no_node(site: MaintainedCluster, broken: Path) -> None:
     a, b = site.nodes
     truncated = broken.with_name("truncated.deb")
     truncated.write_bytes(broken.read_bytes()[: 10 << 20])

@@ -8,8 +8,9 @@ import pytest
 
 from apimachinery.quantity import Quantity
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
+from tests.e2e.backups import repository_flags, write_password
 from tests.e2e.cluster import TRANSIENT_ERRORS
-from tests.e2e.test_disaster_recovery import kubectl, repository_flags, skiff
+from tests.e2e.nodes import kubectl, skiff
 from tests.support.hosts.guest import Guest, GuestSpec
 from tests.support.hosts.network import single_guest
 from tests.support.waiting import eventually
@@ -44,7 +45,7 @@ def create_pod(node: Guest, name: str, uses: int, limit: int = 0) -> None:
 
 
 def wait_for_memory(node: Guest, pod: str) -> None:
-    eventually(lambda: b"filled" in kubectl(node, "logs", pod), pod, pause=2, retry_on=TRANSIENT_ERRORS)
+    eventually(lambda: "filled" in kubectl(node, "logs", pod), pod, pause=2, retry_on=TRANSIENT_ERRORS)
 
 
 def oom_events(node: Guest) -> list[Any]:
@@ -72,7 +73,7 @@ def test_allocatable_memory_exists_during_a_health_check_and_a_backup(node: Gues
     wait_for_memory(node, "fitting")
     print(f"allocatable: {allocatable} MiB\n{node.sh('free -m')}")
     node.skiff("status", "--timeout=300s", check=False)  # on a busy machine, some of its requests time out
-    node.directory.with_name("password").write_text("correct horse")
+    write_password(node)
     skiff(node, "backup", "create", *repository_flags(node, "/srv/repository"))
     fitting, *best_effort = (pod["status"] for pod in get(node, "pods", "fitting", "first", "second")["items"])
     kubectl(node, "delete", "pod/fitting")

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.test_backup_consistency import SQLITE, deploy, restore_volume, sqlite_damage
-from tests.e2e.test_disaster_recovery import kubectl, shell, skiff
+from tests.e2e.applications import shell
+from tests.e2e.backups import restore_volume
+from tests.e2e.databases import SQLITE, deploy_script, sqlite_damage
+from tests.e2e.nodes import kubectl, skiff
 from tests.support.hosts.guest import GuestSpec
 from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
@@ -30,7 +32,7 @@ def test_each_backup_is_restored_intact_on_another_host() -> None:
         skiff(node, "install")
         node.environment["RESTIC_PASSWORD"] = spare.environment["RESTIC_PASSWORD"] = "main"
         node.sh("install -D /usr/bin/sqlite3 /srv/tools/bin/sqlite3")
-        deploy(node, node, SQLITE, tools=Path("/srv/tools"))
+        deploy_script(node, node, SQLITE, tools=Path("/srv/tools"))
         shell(node, "ls /tmp/ready", node.name)
         progress = []
         for _ in range(BACKUPS):
@@ -40,4 +42,4 @@ def test_each_backup_is_restored_intact_on_another_host() -> None:
             progress.append(changed_accounts(volume))
             print(f"{mark[0]}: intact, {progress[-1]} accounts have changed")
         assert progress == sorted(set(progress)), "the database must change between all backups"
-        assert kubectl(node, "get", "pods", "-A", "-ojsonpath={..phase}") == b"Running"
+        assert kubectl(node, "get", "pods", "-A", "-ojsonpath={..phase}") == "Running"

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.cluster import ROOT, eventually
-from tests.e2e.test_disaster_recovery import kubectl, skiff
+from tests.e2e.nodes import kubectl, skiff
 from tests.support.hosts.guest import Guest
 from tests.support.hosts.network import single_guest
 

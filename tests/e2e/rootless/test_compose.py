@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import ROOT
-from tests.e2e.rootless.test_pods import CURL, expect
+from tests.e2e.rootless.pods import CURL, expect
 from tests.e2e.software import images
 from tests.support.hosts.host import Host
 from tests.support.hosts.rootless import ADDRESS, User

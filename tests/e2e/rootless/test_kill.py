@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from tests.e2e.cluster import eventually
-from tests.e2e.rootless.test_pods import create, expect
+from tests.e2e.rootless.pods import create, expect
 from tests.support.hosts.rootless import User
 
 

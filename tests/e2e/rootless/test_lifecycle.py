@@ -9,7 +9,7 @@ import pytest
 from cri_shim.images.builtin_images import toolbox_image
 from cri_shim.images.image_build import oci_archive
 from tests.e2e.cluster import ROOT, eventually
-from tests.e2e.rootless.test_pods import CURL, expect, output_of
+from tests.e2e.rootless.pods import CURL, expect, output_of
 from tests.support.hosts.host import Host
 from tests.support.hosts.rootless import ADDRESS, User
 

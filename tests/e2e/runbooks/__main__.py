@@ -12,7 +12,7 @@ import click
 
 from component_base.file_locks import file_lock
 from tests.e2e.runbooks.scenarios import SCENARIOS, Task
-from tests.e2e.runbooks.site import Site, running_site
+from tests.e2e.runbooks.site import RunbookCluster, running_site
 
 #: Only root may enter it.
 DIRECTORY = Path("/run/skiff-runbooks")
@@ -22,7 +22,7 @@ SOCKET = DIRECTORY / "socket"
 class Session:
     """The requests that `serve` takes. They raise AssertionError with a message for the person."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: RunbookCluster) -> None:
         self._site = site
         self._task: Task | None = None
         self.is_over = False

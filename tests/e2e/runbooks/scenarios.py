@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from apimachinery import timestamps
 from skiff.storage.cluster import is_ready
-from tests.e2e.runbooks.site import PASSWORD, PASSWORD_FILE, PATCHED, REBOOT_REQUIRED, REPOSITORY, Site
+from tests.e2e.runbooks.site import PASSWORD, PASSWORD_FILE, PATCHED, REBOOT_REQUIRED, REPOSITORY, RunbookCluster
 from tests.support.waiting import eventually
 
 APPLICATIONS = "shop", "photos"
@@ -21,7 +21,7 @@ class Task:
     files: dict[str, str]
     check_hosts: Callable[[], None] = lambda: None
 
-    def check(self, site: Site) -> None:
+    def check(self, site: RunbookCluster) -> None:
         """Raises AssertionError unless the applications run with the right data, and all nodes can be backed up."""
         self.check_hosts()
         nodes = {node["metadata"]["name"]: node for node in site.get("nodes")["items"]}
@@ -34,7 +34,7 @@ class Task:
         back_up(site)
 
 
-def read_files(site: Site) -> dict[str, str]:
+def read_files(site: RunbookCluster) -> dict[str, str]:
     """Returns the checksum of each file that the applications' pods see, by APPLICATION:PATH."""
     files = {}
     for name in APPLICATIONS:
@@ -44,18 +44,18 @@ def read_files(site: Site) -> dict[str, str]:
     return files
 
 
-def back_up(site: Site) -> None:
+def back_up(site: RunbookCluster) -> None:
     site.sh("skiff backup schedule run")
 
 
-def write_new_data(site: Site, *applications: str) -> dict[str, str]:
+def write_new_data(site: RunbookCluster, *applications: str) -> dict[str, str]:
     """Adds a file that no backup has, so that a restore of too much or too old data shows. Returns `read_files`."""
     for name in applications:
         site.in_application(name, f"date > upload-{uuid.uuid4()}")
     return read_files(site)
 
 
-def delete_file(site: Site) -> Task:
+def delete_file(site: RunbookCluster) -> Task:
     before = read_files(site)
     site.in_application("photos", "rm 2026/cat.jpg")
     back_up(site)
@@ -65,7 +65,7 @@ def delete_file(site: Site) -> Task:
     )
 
 
-def fail_upgrade(site: Site) -> Task:
+def fail_upgrade(site: RunbookCluster) -> Task:
     write_new_data(site, "shop")
     site.sh("skiff backup create")
     files = write_new_data(site, "photos")
@@ -76,7 +76,7 @@ def fail_upgrade(site: Site) -> Task:
     return Task(f"You upgraded `shop` at {upgraded}, and it has crashed since. Get it working, with its orders.", files)
 
 
-def publish_patches(site: Site) -> Task:
+def publish_patches(site: RunbookCluster) -> Task:
     def check_hosts() -> None:
         for name, host in site.hosts.items():
             assert host.path(PATCHED).exists(), f"{name} is not patched"
@@ -89,12 +89,12 @@ def publish_patches(site: Site) -> Task:
     return Task(description, write_new_data(site, *APPLICATIONS), check_hosts)
 
 
-def check_starts_at_boot(site: Site, *names: str) -> None:
+def check_starts_at_boot(site: RunbookCluster, *names: str) -> None:
     for name in names:
         assert site.hosts[name].path("/etc/systemd/system/skiff.service").exists(), f"{name} starts no skiff at boot"
 
 
-def lose_server(site: Site) -> Task:
+def lose_server(site: RunbookCluster) -> Task:
     write_new_data(site, "shop")
     back_up(site)
     files = write_new_data(site, "photos")
@@ -109,7 +109,7 @@ def lose_server(site: Site) -> Task:
     return Task(description, files, lambda: check_starts_at_boot(site, "server"))
 
 
-def lose_worker(site: Site) -> Task:
+def lose_worker(site: RunbookCluster) -> Task:
     write_new_data(site, "photos")
     back_up(site)
     files = write_new_data(site, "shop")
@@ -119,7 +119,7 @@ def lose_worker(site: Site) -> Task:
 
 
 #: Each has the page runbook-NAME in the manual. They work in any order, except that the last one leaves no worker.
-SCENARIOS: dict[str, Callable[[Site], Task]] = {
+SCENARIOS: dict[str, Callable[[RunbookCluster], Task]] = {
     "deleted-file": delete_file,
     "failed-upgrade": fail_upgrade,
     "patch-and-reboot": publish_patches,

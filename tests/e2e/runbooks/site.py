@@ -18,7 +18,7 @@ from apimachinery import Obj
 from skiff.backup import worker_passwords
 from skiff.node.config.settings import DEFAULT_STATE
 from tests.e2e.cluster import kubectls
-from tests.e2e.test_manual_pages import SYSTEM_PATH
+from tests.e2e.manual_reader import SYSTEM_PATH
 from tests.support.hosts.host import SKIFF, CommandFailedError, Host, unique_name
 from tests.support.hosts.network import Lan
 from tests.support.hosts.reboots import SIMULATED_BOOT, serving_reboots
@@ -44,7 +44,7 @@ mount -o bind,X-mount.mkdir "$0" /mnt/nas
 """
 
 
-class Site:
+class RunbookCluster:
     def __init__(self, directory: Path, cleanup: ExitStack) -> None:
         #: The hosts that have power, by name.
         self.hosts: dict[str, Host] = {}
@@ -134,9 +134,9 @@ class Site:
 
 
 @contextmanager
-def running_site() -> Iterator[Site]:
+def running_site() -> Iterator[RunbookCluster]:
     # Not in /var/lib, which each host replaces with its own.
     with tempfile.TemporaryDirectory(prefix="skiff-runbooks-", dir="/var/tmp") as directory, ExitStack() as cleanup:
-        site = Site(Path(directory), cleanup)
+        site = RunbookCluster(Path(directory), cleanup)
         site.create_cluster()
         yield site

@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.cluster import ROOT
 from tests.e2e.runbooks.scenarios import SCENARIOS
-from tests.e2e.runbooks.site import Site, running_site
+from tests.e2e.runbooks.site import RunbookCluster, running_site
 from tests.support import console_sessions
 from tests.support.console_sessions import ShownCommand
 from tests.support.hosts.host import COMMAND_TIMEOUT
@@ -23,12 +23,12 @@ REPEATED = "kubectl get ", "skiff status"
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def site() -> Iterator[RunbookCluster]:
     with running_site() as created:
         yield created
 
 
-def run_command(site: Site, command: ShownCommand, ids: dict[str, str]) -> list[str]:
+def run_command(site: RunbookCluster, command: ShownCommand, ids: dict[str, str]) -> list[str]:
     """Runs a command once, and returns how it differs from the page."""
     text = command.with_ids(ids)
     result = subprocess.run(
@@ -49,7 +49,7 @@ def run_command(site: Site, command: ShownCommand, ids: dict[str, str]) -> list[
     return [*differences, f"`{text}` exited with {code}"] if code else differences
 
 
-def follow(site: Site, command: ShownCommand, ids: dict[str, str]) -> list[str]:
+def follow(site: RunbookCluster, command: ShownCommand, ids: dict[str, str]) -> list[str]:
     if command.text.startswith(REPEATED):
         with contextlib.suppress(WaitTimeoutError):
             return eventually(lambda: run_command(site, command, ids), seconds=180, pause=3, accept=lambda d: not d)
@@ -57,7 +57,7 @@ def follow(site: Site, command: ShownCommand, ids: dict[str, str]) -> list[str]:
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_runbook(site: Site, scenario: str) -> None:
+def test_runbook(site: RunbookCluster, scenario: str) -> None:
     task = SCENARIOS[scenario](site)
     ids: dict[str, str] = {}
     differences = []

@@ -17,8 +17,7 @@ from typing import Literal
 
 from cri_shim.images.builtin_images import toolbox_entries
 from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
-from tests.e2e.test_backup_consistency import run_on_postgres_volume
-from tests.e2e.test_disaster_recovery import TOOLS
+from tests.e2e.databases import TOOLS, run_on_postgres_volume
 
 IMAGE = "skiff.local/year:1"
 PROJECT = "/srv/recipes"

@@ -9,8 +9,8 @@ import re
 import pytest
 
 from contracts.storage_operations import AUTOMATIC_LABEL, Phase
-from tests.e2e.test_disaster_recovery import skiff
-from tests.e2e.test_restores import suggested
+from tests.e2e.backups import suggested
+from tests.e2e.nodes import skiff
 from tests.e2e.year import checks, installation
 from tests.e2e.year.applications import NOTES, ON_WORKER, PHOTOS, WIKI, Application, UnavailableError
 from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, Site

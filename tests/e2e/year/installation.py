@@ -5,7 +5,8 @@ import subprocess
 
 from skiff.backup import worker_passwords
 from skiff.node.config import oldest_version
-from tests.e2e.test_disaster_recovery import TOOLS, join, skiff
+from tests.e2e.databases import TOOLS
+from tests.e2e.nodes import join, skiff
 from tests.e2e.year import applications, checks
 from tests.e2e.year.applications import ON_WORKER, PROJECT, RECIPES, WIKI
 from tests.e2e.year.retention_model import Backup

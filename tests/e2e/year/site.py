@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.durability import write_private
 from tests.e2e.cluster import kubectls
-from tests.e2e.test_disaster_recovery import TOOLS
+from tests.e2e.databases import TOOLS
 from tests.e2e.year.applications import APPLICATIONS, NOTES, SHOP, Application, UnavailableError, digest
 from tests.e2e.year.ledger import Ledger, Write
 from tests.e2e.year.retention_model import Backup

@@ -2,7 +2,6 @@
 
 import json
 import secrets
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from skiff.node.health import registry
 from skiff.node.health.report import HealthReport
 from skiff.node.support_bundle import collection, objects, redaction
 from skiff.node.support_bundle.redaction import WORD, Redactor
+from tests.support.support_bundles import read_bundle
 
 
 @pytest.mark.parametrize(
@@ -90,9 +90,3 @@ def test_bundle_of_a_node_with_damaged_settings(tmp_path: Path, monkeypatch: pyt
     assert "not readable as cluster settings" in json.loads(files["errors.json"])["settings"]
     assert path.stat().st_mode & 0o077 == 0
     assert CliRunner().invoke(root, command).exit_code == 1, "an existing file is kept"
-
-
-def read_bundle(path: Path) -> dict[str, str]:
-    with tarfile.open(path) as archive:
-        files = {entry.name.partition("/")[2]: archive.extractfile(entry) for entry in archive}
-        return {name: file.read().decode() for name, file in files.items() if file}

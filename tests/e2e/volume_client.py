@@ -1,4 +1,4 @@
-"""A cluster with a pool, and the PVCs, pods and snapshots that the tests of `sized` volumes create in it."""
+"""Creates PVCs, their pods and their snapshots in a cluster, and waits for them."""
 
 import json
 import os
@@ -8,21 +8,23 @@ from apimachinery import Obj
 from contracts.sized_volumes import CLASS_NAME
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import eventually
-from tests.e2e.test_disaster_recovery import kubectl
+from tests.e2e.nodes import get, kubectl
 from tests.support.hosts.host import Host
 
 GROUP = "snapshot.storage.k8s.io"
 
 
 @dataclass
-class SizedSite:
+class VolumeClient:
+    """Works in the namespace `default`, as the administrator of a control-plane node. PVCs are `sized` by default."""
+
     host: Host
 
     def kubectl(self, *words: str) -> str:
-        return kubectl(self.host, *words).decode().strip()
+        return kubectl(self.host, *words).strip()
 
     def get(self, *resource: str) -> Obj:
-        return json.loads(self.kubectl("get", *resource, "-ojson"))
+        return get(self.host, *resource)
 
     def create(self, kind: str, name: str, spec: Obj, version: str = "v1") -> None:
         body = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
@@ -77,7 +79,7 @@ class SizedSite:
 
     def remove(self, *names: str) -> None:
         """Deletes the pods and PVCs of these names, and waits until their volumes are in the trash."""
-        claims = [json.loads(self.kubectl("get", "pvc", name, "-ojson")) for name in names]
+        claims = [self.get("pvc", name) for name in names]
         self.kubectl("delete", "pod,pvc", *names, "--ignore-not-found")
         for volume in filter(None, (claim["spec"].get("volumeName") for claim in claims)):
             self.kubectl("wait", f"pv/{volume}", "--for=delete", "--timeout=120s")

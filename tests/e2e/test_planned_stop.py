@@ -35,7 +35,7 @@ APPLICATIONS = Path(__file__).with_name("planned_stop.yaml")
 
 
 @dataclass
-class Site:
+class RebootingCluster:
     nodes: list[Host]
     client: Host
 
@@ -140,14 +140,14 @@ def run(host: Host, skiff: Path, *words: str) -> str:
 
 
 @pytest.fixture
-def site() -> Iterator[Site]:
+def site() -> Iterator[RebootingCluster]:
     with lan_hosts(NET, "a", "b", "c", "client") as hosts:
-        created = Site(hosts[:3], hosts[3])
+        created = RebootingCluster(hosts[:3], hosts[3])
         created.create(EARLIER)
         yield created
 
 
-def test_reboots_and_an_upgrade_lose_at_most_a_twentieth_of_the_earlier_requests(site: Site) -> None:
+def test_reboots_and_an_upgrade_lose_at_most_a_twentieth_of_the_earlier_requests(site: RebootingCluster) -> None:
     with site.counting("reboots at 78240e613") as earlier:
         for host in site.nodes:
             with site.switched_off(host, EARLIER):

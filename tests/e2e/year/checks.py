@@ -17,13 +17,13 @@ from skiff.backup import worker_passwords
 from tests.e2e.nodes import skiff
 from tests.e2e.year.applications import APPLICATIONS, NOTES, WIKI, Application
 from tests.e2e.year.retention_model import Backup, retained
-from tests.e2e.year.site import PASSWORD, Site
+from tests.e2e.year.site import PASSWORD, AgingCluster
 from tests.support.waiting import eventually
 
 _CERTIFICATE_FILES = "pki/**/*.crt", "kubelet/pki/*-current.pem", "kubeconfig/*.conf"
 
 
-def live_data(site: Site) -> str:
+def live_data(site: AgingCluster) -> str:
     count = 0
     for application in APPLICATIONS:
         start = site.now()
@@ -31,7 +31,7 @@ def live_data(site: Site) -> str:
     return f"all {count} writes are there"
 
 
-def status(site: Site) -> str:
+def status(site: AgingCluster) -> str:
     def is_healthy() -> bool:
         result = site.server.skiff("status", "--timeout=100s", check=False)
         print(result.stdout, result.stderr, flush=True)
@@ -41,7 +41,7 @@ def status(site: Site) -> str:
     return "status is ok"
 
 
-def everything(site: Site) -> str:
+def everything(site: AgingCluster) -> str:
     return f"{live_data(site)}; {status(site)}; {retention(site)}"
 
 
@@ -49,7 +49,7 @@ def created(obj: Obj) -> float:
     return datetime.fromisoformat(obj["metadata"]["creationTimestamp"]).timestamp()
 
 
-def record_backups(site: Site, since: float = 0.0) -> list[Obj]:
+def record_backups(site: AgingCluster, since: float = 0.0) -> list[Obj]:
     """Waits until a backup has begun since a time, and none runs. Updates the model, and returns those backups."""
 
     def finished_runs() -> list[Obj]:
@@ -77,28 +77,28 @@ def record_backups(site: Site, since: float = 0.0) -> list[Obj]:
     return [run for run in runs if created(run) >= since]
 
 
-def _restic(site: Site, *words: str, worker: str = "") -> str:
+def _restic(site: AgingCluster, *words: str, worker: str = "") -> str:
     location = site.repository / f"worker-{worker}" if worker else site.repository
     password = worker_passwords.derive(PASSWORD, worker) if worker else PASSWORD
     flags = f"--repo={location}", "--no-lock", "--no-cache"
     return site.laptop.run("env", f"RESTIC_PASSWORD={password}", "restic", *flags, *words).stdout
 
 
-def data_snapshots(site: Site) -> set[str]:
+def data_snapshots(site: AgingCluster) -> set[str]:
     """Returns the IDs of the snapshots in all repositories, except those of skiff's own records."""
     workers = [path.name.removeprefix("worker-") for path in site.repository.glob("worker-*")]
     listings = [json.loads(_restic(site, "snapshots", "--json", worker=worker)) for worker in ("", *workers)]
     return {entry["id"] for listing in listings for entry in listing if "skiff-manifest" not in entry.get("tags", ())}
 
 
-def _manifest_snapshots(site: Site) -> dict[str, str]:
+def _manifest_snapshots(site: AgingCluster) -> dict[str, str]:
     """Returns the snapshot of each manifest, by the ID of its backup."""
     listing = json.loads(_restic(site, "snapshots", "--json", "--tag=skiff-manifest"))
     tags = {tag: entry["id"] for entry in listing for tag in entry["tags"]}
     return {tag.removeprefix("backup="): snapshot for tag, snapshot in tags.items() if tag.startswith("backup=")}
 
 
-def retention(site: Site) -> str:
+def retention(site: AgingCluster) -> str:
     record_backups(site)
     found = set(_manifest_snapshots(site))
     expected = {backup.id for backup in site.state.backups if not backup.is_legacy}
@@ -106,7 +106,7 @@ def retention(site: Site) -> str:
     return f"{len(site.state.backups)} backups remain, {len(site.state.expired)} expired"
 
 
-def repository(site: Site) -> str:
+def repository(site: AgingCluster) -> str:
     """Checks that skiff lists exactly the model's backups, and that restic has their snapshots and no others."""
     summary = retention(site)
     assert site.state.expired
@@ -122,7 +122,7 @@ def repository(site: Site) -> str:
     return f"{summary}; restic has exactly their {len(found)} snapshots"
 
 
-def backup_contents(site: Site) -> str:
+def backup_contents(site: AgingCluster) -> str:
     """Extracts each volume of each backup, and compares it with the ledger at that time."""
 
     def check(backup: Backup, application: Application) -> int:
@@ -141,7 +141,7 @@ def backup_contents(site: Site) -> str:
     return f"{len(counts)} volumes of {len(site.state.backups)} backups have their {sum(counts)} writes, none later"
 
 
-def certificate_expiries(site: Site) -> dict[str, float]:
+def certificate_expiries(site: AgingCluster) -> dict[str, float]:
     """Returns when the certificates in the nodes' files and on their ports expire, except for CAs."""
     pems = {"server:6443": ssl.get_server_certificate((site.server.address, 6443)).encode()}
     for node in site.nodes:
@@ -156,7 +156,7 @@ def certificate_expiries(site: Site) -> dict[str, float]:
     return {name: each.not_valid_after_utc.timestamp() for name, each in parsed.items() if each.issuer != each.subject}
 
 
-def certificates(site: Site) -> str:
+def certificates(site: AgingCluster) -> str:
     first, current = site.state.certificates, certificate_expiries(site)
     assert max(first.values()) < site.now(), f"some needed no renewal: {first}"
     stale = [name for name in {*first, *current} if current.get(name, 0) < site.now() + 180 * 86_400]

@@ -13,7 +13,7 @@ from tests.e2e.backups import suggested
 from tests.e2e.nodes import skiff
 from tests.e2e.year import checks, installation
 from tests.e2e.year.applications import NOTES, ON_WORKER, PHOTOS, WIKI, Application, UnavailableError
-from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, Site
+from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, AgingCluster
 from tests.support.hosts.guest import Guest
 from tests.support.hosts.host import SKIFF
 from tests.support.waiting import eventually
@@ -23,7 +23,7 @@ HOUR, DAY = 3600, 86_400
 MONTH = 31 * DAY
 
 
-def next_backup(site: Site) -> str:
+def next_backup(site: AgingCluster) -> str:
     """Steps the clocks to noon in the current month, two days ahead at least, and waits for the schedule."""
     site.copy_kubeconfig()
     site.write_to()
@@ -39,24 +39,24 @@ def next_backup(site: Site) -> str:
     return f"backup {run['status']['backup']} is consistent"
 
 
-def begin_month(site: Site) -> str:
+def begin_month(site: AgingCluster) -> str:
     with site.busy_databases():
         result = next_backup(site)
     site.write_to()
     return result
 
 
-def run_schedule(site: Site) -> str:
+def run_schedule(site: AgingCluster) -> str:
     skiff(site.server, "backup", "schedule", "run")
     return checks.retention(site)
 
 
-def verify_backup(site: Site) -> str:
+def verify_backup(site: AgingCluster) -> str:
     assert "matches its checksums" in skiff(site.server, "backup", "verify")
     return "it matches its checksums"
 
 
-def reboot_all(site: Site) -> str:
+def reboot_all(site: AgingCluster) -> str:
     """Follows docs/runbook-patch-and-reboot.md from its second step, without apt."""
 
     def has_ended() -> bool:
@@ -78,7 +78,7 @@ def reboot_all(site: Site) -> str:
     return "all have rebooted and are uncordoned; PostgreSQL was shut down cleanly"
 
 
-def recover_file(site: Site, backup_index: int) -> str:
+def recover_file(site: AgingCluster, backup_index: int) -> str:
     """Follows docs/runbook-deleted-file.md, for the oldest photo."""
     backup = [backup for backup in site.state.backups if PHOTOS.name in backup.applications][backup_index]
     photo = next(write for write in site.ledger.writes(PHOTOS.name) if write.acknowledged < backup.start)
@@ -96,13 +96,13 @@ def recover_file(site: Site, backup_index: int) -> str:
     return f"the ledger missed it; it is back from backup {backup.id[:12]}"
 
 
-def _node_of(site: Site, application: Application) -> str:
+def _node_of(site: AgingCluster, application: Application) -> str:
     site.kubectl("rollout", "status", "-n", application.name, "deployment/app", "--timeout=200s")
     running = "--field-selector=status.phase=Running"
     return site.kubectl("get", "pods", "-n", application.name, running, "-ojsonpath={..nodeName}")
 
 
-def replicate(site: Site) -> str:
+def replicate(site: AgingCluster) -> str:
     annotations = "storage.skiff.dev/replicate=true", "storage.skiff.dev/replication-interval=24h"
     site.kubectl("annotate", "--overwrite", "-n", NOTES.name, "pvc/data", *annotations)
     phases = "get", "volumetransfers", "-ojsonpath={..phase}"
@@ -110,7 +110,7 @@ def replicate(site: Site) -> str:
     return "the transfer has succeeded"
 
 
-def drain(site: Site) -> str:
+def drain(site: AgingCluster) -> str:
     """Follows "Drain a node" in docs/maintenance.md."""
     with site.busy_databases():
         print(site.kubectl("drain", site.worker.name, "--ignore-daemonsets", "--timeout=300s"))
@@ -119,7 +119,7 @@ def drain(site: Site) -> str:
     return f"SQLite has moved to the server; {checks.live_data(site)}"
 
 
-def move_to_worker(site: Site, application: Application) -> str:
+def move_to_worker(site: AgingCluster, application: Application) -> str:
     if _node_of(site, application) != site.worker.name:
         with site.busy_databases():
             skiff(site.server, "volumes", "migrate", application.volume, f"--to={site.worker.name}")
@@ -127,7 +127,7 @@ def move_to_worker(site: Site, application: Application) -> str:
     return f"its pod runs on {site.worker.name}"
 
 
-def _edit_schedule(site: Site, *flags: str) -> str:
+def _edit_schedule(site: AgingCluster, *flags: str) -> str:
     skiff(site.server, "backup", "schedule", "set", *flags)
     [spec] = [schedule["spec"] for schedule in site.items("clusterbackupschedules")]
     expected = "30 3 * * *", site.state.keep, site.state.keep_monthly, 1
@@ -135,11 +135,11 @@ def _edit_schedule(site: Site, *flags: str) -> str:
     return "the other settings stay"
 
 
-def change_backup_time(site: Site) -> str:
+def change_backup_time(site: AgingCluster) -> str:
     return _edit_schedule(site, "--at=03:30")
 
 
-def lower_retention(site: Site) -> str:
+def lower_retention(site: AgingCluster) -> str:
     if site.state.keep_monthly != 6:
         oldest = next(backup for backup in site.state.backups if backup.cycle)
         assert oldest.id in skiff(site.server, "backup", "schedule", "set", "--keep-monthly=6", code=1)
@@ -148,14 +148,14 @@ def lower_retention(site: Site) -> str:
     return f"it names what expires, and needs --yes; {_edit_schedule(site, '--keep-monthly=6', '--yes')}"
 
 
-def back_up_by_hand(site: Site) -> str:
+def back_up_by_hand(site: AgingCluster) -> str:
     [site.state.rollback_target] = re.findall(r"backup (\w+) is in", skiff(site.server, "backup", "create"))
     result = checks.retention(site)
     site.write_to([WIKI])
     return result
 
 
-def break_wiki(site: Site) -> str:
+def break_wiki(site: AgingCluster) -> str:
     site.helm("upgrade", *WIKI.helm_arguments, "--set=migration=alter table records add column author")
     site.kubectl("rollout", "status", "-n", WIKI.name, "deployment/app", "--timeout=200s")
     site.read(WIKI)
@@ -164,13 +164,13 @@ def break_wiki(site: Site) -> str:
     return "its migrated database rejects writes"
 
 
-def _check_release(site: Site) -> None:
+def _check_release(site: AgingCluster) -> None:
     release = json.loads(site.helm("status", WIKI.name, "-n", WIKI.name, "-ojson"))
     assert release["info"]["status"] == "deployed", release
     assert "migration" not in release["config"], release
 
 
-def roll_back(site: Site) -> str:
+def roll_back(site: AgingCluster) -> str:
     """Follows docs/runbook-failed-upgrade.md."""
     [backup] = [backup for backup in site.state.backups if backup.id == site.state.rollback_target]
     skiff(site.server, "rollback", "-n", WIKI.name, f"--snapshot={backup.id}", "--yes")
@@ -183,7 +183,7 @@ def roll_back(site: Site) -> str:
     return f"data, schema and release are as in the backup; {lost} later writes given up"
 
 
-def lose_power(site: Site) -> str:
+def lose_power(site: AgingCluster) -> str:
     with site.busy_databases():
         site.write_to()
         site.on_each(Guest.lose_power)
@@ -192,7 +192,7 @@ def lose_power(site: Site) -> str:
     return "all applications return without a command"
 
 
-def lose_worker(site: Site) -> str:
+def lose_worker(site: AgingCluster) -> str:
     """Follows docs/runbook-node-died.md, up to the failover."""
     site.destroy("worker")
     site.kubectl("wait", "node/worker", "--for=condition=Ready=Unknown", "--timeout=100s")
@@ -200,7 +200,7 @@ def lose_worker(site: Site) -> str:
     return f"{len(ON_WORKER)} volumes are Stranded"
 
 
-def fail_over(site: Site) -> str:
+def fail_over(site: AgingCluster) -> str:
     skiff(site.server, "volumes", "failover", "worker", "--yes")
     lost = 0
     for application in ON_WORKER:
@@ -211,7 +211,7 @@ def fail_over(site: Site) -> str:
     return f"all writes up to the last backup are there; {lost} later ones given up"
 
 
-def replace_worker(site: Site) -> str:
+def replace_worker(site: AgingCluster) -> str:
     site.switch_on("new-worker")
     installation.create_worker_repository(site)
     installation.add_worker(site)
@@ -221,7 +221,7 @@ def replace_worker(site: Site) -> str:
     return "it is Ready, and the schedule has backed it up"
 
 
-def restore_on_new_host(site: Site) -> str:
+def restore_on_new_host(site: AgingCluster) -> str:
     """Follows docs/runbook-server-died.md, as do the next two steps. Each attempt gets an empty host."""
     for name in list(site.state.hosts):
         site.destroy(name)
@@ -234,7 +234,7 @@ def restore_on_new_host(site: Site) -> str:
     return "it takes the newest backup, and prints the command for the bind mount"
 
 
-def start_new_host(site: Site) -> str:
+def start_new_host(site: AgingCluster) -> str:
     skiff(site.server, "up")
     skiff(site.server, "install")
     site.copy_kubeconfig()
@@ -245,7 +245,7 @@ def start_new_host(site: Site) -> str:
     return result
 
 
-def use_new_host(site: Site) -> str:
+def use_new_host(site: AgingCluster) -> str:
     # No node is left for the replica, so `skiff status` would fail.
     site.kubectl("annotate", "-n", NOTES.name, "pvc/data", "storage.skiff.dev/replicate-")
     _check_release(site)

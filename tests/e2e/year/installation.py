@@ -10,7 +10,7 @@ from tests.e2e.nodes import join, skiff
 from tests.e2e.year import applications, checks
 from tests.e2e.year.applications import ON_WORKER, PROJECT, RECIPES, WIKI
 from tests.e2e.year.retention_model import Backup
-from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, Site
+from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, AgingCluster
 from tests.support.hosts.build_cache import ROOT
 from tests.support.hosts.packages import VERSION, derive_package
 from tests.support.restic_repository import create_repository
@@ -19,7 +19,7 @@ from tests.support.restic_repository import create_repository
 TRUST_THE_CLOCK = "--clock-step-delay=0s"
 
 
-def install_server(site: Site) -> str:
+def install_server(site: AgingCluster) -> str:
     if not site.state.hosts:
         derive_package(site.nas, commit=oldest_version.COMMIT)
     site.switch_on("server", "worker")
@@ -30,7 +30,7 @@ def install_server(site: Site) -> str:
     return f"it runs {oldest_version.COMMIT}"
 
 
-def deploy_on_server(site: Site) -> str:
+def deploy_on_server(site: AgingCluster) -> str:
     """Runs before the worker joins, since Compose's bind mounts need a cluster of one node."""
     archive = site.nas / "image.tar"
     archive.write_bytes(applications.image_archive())
@@ -43,14 +43,14 @@ def deploy_on_server(site: Site) -> str:
     return "both acknowledge writes"
 
 
-def add_worker(site: Site) -> str:
+def add_worker(site: AgingCluster) -> str:
     join(site.server, site.worker)
     skiff(site.worker, "install")
     site.kubectl("wait", f"node/{site.worker.name}", "--for=condition=Ready", "--timeout=100s")
     return "it is Ready"
 
 
-def deploy_on_worker(site: Site) -> str:
+def deploy_on_worker(site: AgingCluster) -> str:
     site.kubectl("cordon", "server")
     for application in ON_WORKER:
         namespace = f"apiVersion: v1\nkind: Namespace\nmetadata: {{name: {application.name}}}\n"
@@ -62,13 +62,13 @@ def deploy_on_worker(site: Site) -> str:
     return checks.live_data(site)
 
 
-def create_worker_repository(site: Site) -> None:
+def create_worker_repository(site: AgingCluster) -> None:
     """Only saves time: restic's own key would cost each of its commands half a second."""
     if not (directory := site.repository / f"worker-{site.worker.name}").exists():
         create_repository(directory, worker_passwords.derive(PASSWORD, site.worker.name))
 
 
-def schedule_backups(site: Site) -> str:
+def schedule_backups(site: AgingCluster) -> str:
     state = site.state
     if not site.repository.exists():
         create_repository(site.repository, PASSWORD)
@@ -96,7 +96,7 @@ def sources_digest() -> str:
     return applications.digest(b"".join(path.read_bytes() for path in paths if path.is_file()))
 
 
-def upgrade(site: Site) -> str:
+def upgrade(site: AgingCluster) -> str:
     """Follows "Upgrade the package" in docs/upgrade.md, to the working tree."""
     state = site.state
     if state.sources != (sources := sources_digest()):
@@ -114,14 +114,14 @@ def upgrade(site: Site) -> str:
     return "all components run the new package"
 
 
-def upgrade_in_use(site: Site) -> str:
+def upgrade_in_use(site: AgingCluster) -> str:
     with site.busy_databases():
         result = upgrade(site)
     site.on_each(lambda node: skiff(node, "up", TRUST_THE_CLOCK))
     return f"{result}; {checks.everything(site)}"
 
 
-def configure(site: Site) -> str:
+def configure(site: AgingCluster) -> str:
     """Does what docs/security-advisories.md and docs/backup-contents.md say about a bind mount."""
     pinned = '{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"server"}}}}}'
     site.kubectl("patch", "deployment", "-n", RECIPES.name, "app", "-p", pinned)

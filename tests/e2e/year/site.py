@@ -75,7 +75,7 @@ class State(msgspec.Struct):
     rollback_target: str = ""
 
 
-class Site:
+class AgingCluster:
     """The guests see only the subdirectory `nas`. Clients run on the laptop, which has this machine's clock."""
 
     def __init__(self, directory: Path) -> None:

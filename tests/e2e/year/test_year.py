@@ -16,10 +16,10 @@ import pytest
 from component_base.file_locks import file_lock
 from tests.e2e.year import checks, events, installation
 from tests.e2e.year.applications import NOTES, PHOTOS
-from tests.e2e.year.site import Row, Site
+from tests.e2e.year.site import AgingCluster, Row
 
 pytestmark = pytest.mark.timeout(8 * 3600)
-Step = Callable[[Site], str]
+Step = Callable[[AgingCluster], str]
 
 INSTALLATION: dict[str, Step] = {
     "install the server": installation.install_server,
@@ -79,7 +79,7 @@ def calendar() -> Iterator[tuple[int, dict[str, Step]]]:
     yield len(MONTHS), END
 
 
-def run_step(site: Site, event: str, step: Step, attempts: int = 1) -> None:
+def run_step(site: AgingCluster, event: str, step: Step, attempts: int = 1) -> None:
     print(f"\n== month {site.state.month}: {event}", flush=True)
     start = time.monotonic()
     result = step(site)
@@ -88,7 +88,7 @@ def run_step(site: Site, event: str, step: Step, attempts: int = 1) -> None:
     print(format_row(site.state.rows[-1]), flush=True)
 
 
-def resume(site: Site) -> str:
+def resume(site: AgingCluster) -> str:
     """Waits for the nodes that start at boot, and upgrades them if the product has changed."""
     site.on_each(lambda node: node.sh("! systemctl -q is-enabled skiff || systemctl start skiff", timeout=400))
     if site.state.installed not in ("", installation.sources_digest()):
@@ -96,7 +96,7 @@ def resume(site: Site) -> str:
     return "-"
 
 
-def play(site: Site) -> None:
+def play(site: AgingCluster) -> None:
     state = site.state
     finished = {(row.month, row.event) for row in state.rows}
     for month, steps in calendar():
@@ -117,7 +117,7 @@ def format_row(row: Row) -> str:
 def test_a_year_of_ownership() -> None:
     directory = Path(os.environ["SKIFF_TEST_YEAR"]).resolve()
     directory.mkdir(parents=True, exist_ok=True)
-    site = Site(directory)
+    site = AgingCluster(directory)
     with file_lock(directory / "lock", on_wait=lambda: pytest.fail(f"another run uses {directory}")), site.powered():
         try:
             if site.nodes:

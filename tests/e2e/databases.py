@@ -18,6 +18,10 @@ from tests.support.hosts.host import Host
 
 TOOLS = Path(os.environ.get("SKIFF_TEST_TOOLS", ""))
 ENVIRONMENT = {"PATH": "/opt/bin:/bin:/usr/bin", "PGHOST": "/tmp", "PGUSER": "postgres", "PGDATA": "/data/pg"}
+#: The host's directories by their mount path in a pod. The programs find their own files by their original path.
+TOOL_PATHS = {"/opt": TOOLS, str(TOOLS): TOOLS} | {
+    path: Path(path) for path in ("/lib", "/lib64") if os.path.isdir(path)
+}
 ROWS = 200_000
 #: 50 MB in WAL mode, with up to 20 transfers between random accounts a second.
 SQLITE = f"""

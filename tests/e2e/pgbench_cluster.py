@@ -15,7 +15,7 @@ from apimachinery import Obj
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.storage.cluster import Volume
 from tests.e2e.applications import shell
-from tests.e2e.databases import ENVIRONMENT, POSTGRES_CHECK, TOOLS
+from tests.e2e.databases import ENVIRONMENT, POSTGRES_CHECK, TOOL_PATHS, TOOLS
 from tests.e2e.nodes import get, join, kubectl, skiff, up, volume_of
 from tests.support.hosts.host import Host
 from tests.support.waiting import eventually
@@ -40,8 +40,7 @@ while True: counter[0] += 1; time.sleep(0.05)
 
 
 def postgres_application(ledger: Path, size: str) -> Obj:
-    paths = {"/opt": TOOLS, str(TOOLS): TOOLS, "/host": "/usr", "/ledger": ledger}
-    paths |= {path: path for path in ("/lib", "/lib64") if os.path.isdir(path)}
+    paths = TOOL_PATHS | {"/host": Path("/usr"), "/ledger": ledger}
     mounts: list[Obj] = [{"name": f"v{i}", "mountPath": p, "readOnly": p != "/ledger"} for i, p in enumerate(paths)]
     mounts += [{"name": name, "mountPath": f"/{name}"} for name in ("data", "mapped")]
     common = {"image": TOOLBOX_IMAGE, "volumeMounts": mounts}

@@ -17,7 +17,7 @@ import pytest
 
 from contracts.sized_volumes import DRIVER, PoolReport
 from tests.e2e.cluster import eventually
-from tests.e2e.databases import ENVIRONMENT, POSTGRES_CHECK, TOOLS
+from tests.e2e.databases import ENVIRONMENT, POSTGRES_CHECK, TOOL_PATHS
 from tests.e2e.nodes import SystemLan, join, kubectl, skiff, system_lan, up
 from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.host import Host
@@ -26,8 +26,7 @@ pytestmark = [pytest.mark.opt_in("SKIFF_TEST_TOOLS"), pytest.mark.incremental, p
 STATE, DISK = Path("/var/lib/skiff"), "/var/lib/disk"
 POOL = f"{DISK}/pool.img"
 REPOSITORY = "--repository=/var/log/repository", "--password-file=/var/log/password"
-PATHS = {"/opt": TOOLS, str(TOOLS): TOOLS, "/ledger": "/var/log/ledger"}
-PATHS |= {path: path for path in ("/lib", "/lib64") if os.path.isdir(path)}
+PATHS = TOOL_PATHS | {"/ledger": Path("/var/log/ledger")}
 #: psql prints each ID only after its commit, to a file that a power loss does not affect.
 DATABASE = r"""
 [ -f /data/ready ] || { rm -rf $PGDATA; initdb -U postgres; }

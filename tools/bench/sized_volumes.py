@@ -9,14 +9,13 @@ import re
 import statistics
 
 from tests.e2e.cluster import eventually
-from tests.e2e.databases import ENVIRONMENT, TOOLS
+from tests.e2e.databases import ENVIRONMENT, TOOL_PATHS
 from tests.e2e.nodes import up
 from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.network import lan_hosts
 
 CLASSES = "standard", "sized"
 DATABASE = "initdb -U postgres; pg_ctl -w start -o '-k /tmp'; pgbench -qi -s 20; touch /tmp/ready; sleep 86400"
-PATHS = {"/opt": TOOLS, str(TOOLS): TOOLS} | {path: path for path in ("/lib", "/lib64") if os.path.isdir(path)}
 
 
 def transactions_per_second(site: VolumeClient, pod: str, seconds: int) -> float:
@@ -37,7 +36,7 @@ def main() -> None:
         eventually(lambda: site.get("storageclass/sized"), "the StorageClass")
         for name in CLASSES:
             site.claim(name, "3Gi", storage_class=name)
-            site.pod(name, DATABASE, PATHS, ENVIRONMENT)
+            site.pod(name, DATABASE, TOOL_PATHS, ENVIRONMENT)
             eventually(lambda pod=name: site.sh(pod, "ls /tmp/ready"), "the database", seconds=600, pause=2)
         for number in range(options.rounds):
             order = CLASSES if number % 2 else reversed(CLASSES)

@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from apimachinery.conditions import find_condition, is_condition_true
-from tests.e2e.test_disaster_recovery import kubectl
+from tests.e2e.nodes import kubectl
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import Lan, lan_hosts
 from tests.support.outside_client import RequestStream, sending
@@ -35,7 +35,7 @@ APPLICATIONS = Path(__file__).with_name("planned_stop.yaml")
 
 
 @dataclass
-class Site:
+class RebootingCluster:
     nodes: list[Host]
     client: Host
 
@@ -139,14 +139,14 @@ def run(host: Host, skiff: Path, *words: str) -> str:
 
 
 @pytest.fixture
-def site() -> Iterator[Site]:
+def site() -> Iterator[RebootingCluster]:
     with lan_hosts(NET, "a", "b", "c", "client") as hosts:
-        created = Site(hosts[:3], hosts[3])
+        created = RebootingCluster(hosts[:3], hosts[3])
         created.create(EARLIER)
         yield created
 
 
-def test_reboots_and_an_upgrade_lose_at_most_a_twentieth_of_the_earlier_requests(site: Site) -> None:
+def test_reboots_and_an_upgrade_lose_at_most_a_twentieth_of_the_earlier_requests(site: RebootingCluster) -> None:
     with site.counting("upgrade") as upgrade:
         for host in site.nodes:
             run(host, SKIFF, "upgrade")

@@ -20,11 +20,10 @@ import pytest
 from skiff.node.config import oldest_version
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
-from tests.e2e import test_disaster_recovery as recovery
+from tests.e2e import applications, nodes
+from tests.e2e.applications import APPLICATION, WITHOUT_HOOKS, ready_pods, shell, web
+from tests.e2e.backups import repository_flags
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, kubectls
-from tests.e2e.test_backup import APPLICATION, WITHOUT_HOOKS
-from tests.e2e.test_disaster_recovery import repository_flags, shell
-from tests.e2e.test_self_healing import ready_pods, web
 from tests.support.earlier_versions import installed_skiff, unsupported_commit
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts
@@ -176,7 +175,7 @@ def rejection(host: Host) -> str:
         return contents, processes, layout.supervisor_pid.read_text(), layout.upgrade_marker.exists()
 
     before = state()
-    errors = [recovery.skiff(host, *words, code=1) for words in (["upgrade"], ["up", "--no-kubeconfig"])]
+    errors = [nodes.skiff(host, *words, code=1) for words in (["upgrade"], ["up", "--no-kubeconfig"])]
     assert state() == before
     for error in errors:
         assert "nothing was changed" in error
@@ -194,8 +193,8 @@ def test_an_older_cluster_must_pass_through_the_oldest_version_and_keeps_its_bac
         run(a, older, "up", "--no-kubeconfig", a.cgroup_flag)
         join = re.findall(r"join --.*", run(a, older, "token", "create"))[0].split()
         run(w, older, *join, "--no-kubeconfig", w.cgroup_flag)
-        recovery.deploy(a, w)
-        recovery.kubectl(a, "annotate", "-n", "w", "pod/app-0", *WITHOUT_HOOKS)
+        applications.deploy(a, w)
+        nodes.kubectl(a, "annotate", "-n", "w", "pod/app-0", *WITHOUT_HOOKS)
         output = run(a, older, "backup", *repository_flags(a, repository), "--every=24h", "--keep=1")
         without_manifest = dict(re.findall(r"node (\w): backup (\w+) is in", output))["w"]
         run(w, older, "alerts", "check")
@@ -208,7 +207,7 @@ def test_an_older_cluster_must_pass_through_the_oldest_version_and_keeps_its_bac
         assert "backup-repository.json" in error
         run(w, oldest, "upgrade")
         version = "get", "node/w", "-ojsonpath={.status.nodeInfo.kubeletVersion}"
-        eventually(lambda: recovery.kubectl(a, *version).decode().endswith(oldest_version.SOURCE_HASHES), "its version")
+        eventually(lambda: nodes.kubectl(a, *version).endswith(oldest_version.SOURCE_HASHES), "its version")
         assert "on: w" not in rejection(a)
         run(a, oldest, "backup", "schedule", "run")
 

@@ -27,7 +27,7 @@ from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.backup.capture.scan import SETTLE_NS
 from skiff.backup.worker_passwords import SCRYPT_N, SCRYPT_P, SCRYPT_R
 from tests.e2e.cluster import eventually
-from tests.e2e.sized_site import SizedSite
+from tests.e2e.volume_client import VolumeClient
 from tests.support.backup_commands import subcommand
 from tests.support.hosts.block_io import block_io, drop_cached_pages
 from tests.support.hosts.host import Host
@@ -45,7 +45,7 @@ REPOSITORY = "/var/lib/repository"
 
 
 @dataclass
-class Node(SizedSite):
+class Node(VolumeClient):
     skiff: Path
 
     def process_files(self, name: str) -> list[str]:

@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import re
+import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -273,6 +274,7 @@ def test_snapshots_must_be_well_formed_and_small_in_sum(storage: Path) -> None:
         assert [add(hostname="x" * 1_000_000) for _ in range(9)] == [200] * 8 + [403]
 
 
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_an_unreadable_listing_is_a_failure_of_that_repository(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"", stderr=b"marker")))
     with pytest.raises(ResticError, match="marker"):
@@ -301,6 +303,7 @@ def test_a_compressed_file_is_checked_to_its_end(storage: Path) -> None:
     assert codes == [200, 403]
 
 
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_a_long_listing_is_awaited_if_the_storage_responds(storage: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def run_once(self: Restic, arguments: list[str], data: Any, timeout: float, *rest: Any) -> object:
         return real(self, arguments, data, 0 if timeout < seconds.get(arguments[0], 0) else timeout, *rest)

@@ -3,6 +3,7 @@
 import gzip
 import itertools
 import json
+import shutil
 import subprocess
 from pathlib import Path
 from types import SimpleNamespace
@@ -73,12 +74,14 @@ def rehearse_images(tmp_path: Path, seconds: float = 3600) -> list[str]:
     return rehearsal.rehearse(restic, part, tmp_path / "scratch", print)
 
 
+@pytest.mark.skipif(not shutil.which("busybox"), reason="needs busybox")
 def test_the_time_limit_ends_the_verification_of_a_node(tmp_path: Path) -> None:
     write_layout(tmp_path / "part" / IMAGES, runnable_image("first:1"), runnable_image("second:1"))
     [problem] = rehearse_images(tmp_path, seconds=0)
     assert problem == "the images of node a: the verification takes more than 0 seconds"
 
 
+@pytest.mark.skipif(not shutil.which("busybox"), reason="needs busybox")
 def test_the_time_limit_holds_within_a_layer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     image = runnable_image("slow:1")
     # Padding takes time to read, and yields no output.

@@ -19,7 +19,7 @@ from skiff_pb.etcd import rpc_pb2
 from tests.integration.etcd3.etcd_process import OURS, UPSTREAM, EtcdProcess, delete
 from tests.integration.ports import free_port
 
-pytestmark = pytest.mark.skipif(not Path("/usr/bin/etcd").exists(), reason="needs Debian's etcd-server")
+pytestmark = pytest.mark.skipif(not shutil.which("/usr/bin/etcd"), reason="needs Debian's etcd-server")
 
 
 @pytest.fixture(scope="module", params=[UPSTREAM, OURS], ids=["upstream", "ours"])

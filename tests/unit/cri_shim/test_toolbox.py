@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -35,6 +36,7 @@ def test_a_time_limit_is_taken_out(tmp_path: Path, given: tuple[str, ...], run: 
     assert done.stdout.splitlines() == run
 
 
+@pytest.mark.skipif(not shutil.which("busybox"), reason="needs busybox")
 def test_the_shell_prefers_the_images_wget_to_its_own(tmp_path: Path) -> None:
     for entry in toolbox_entries():
         if entry.path in ("/bin/sh", "/bin/wget"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -98,6 +99,7 @@ def test_a_snapshot_with_an_invalid_tag_is_no_backup(tag: str) -> None:
     assert catalog.parse([{**snapshot, "tags": [*good.tags(), tag]}, snapshot]) == [good]
 
 
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_a_link_is_not_restored_as_a_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"", returncode=0)))
     (tmp_path / "pvc-1").symlink_to(tmp_path)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -68,6 +69,7 @@ def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkey
         )
 
 
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_no_datastore_is_restored_from_a_workers_repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tags = NodeBackup(node="a", cluster_id="ours", time=1, has_datastore=True).tags()
     monkeypatch.setattr(Restic, "snapshots", Mock(return_value=[{"id": "1", "tags": tags}]))

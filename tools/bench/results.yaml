@@ -1,23 +1,23 @@
 # The latest recorded runs. `make reference` renders them as tables and plots in docs/benchmarks.md.
 # `command` follows `make bench NAME=`. `commit` must be on main. Rows are [skiff, upstream].
 home-cluster:
-  title: Home cluster after a year (lower is better)
-  command: home-cluster ARGS="--seconds=60 --rounds=3"
-  commit: 768761da
+  title: Aged home cluster (lower is better)
+  command: home-cluster ARGS="--seconds=120 --rounds=3"
+  commit: "7f57929e"
   peer: Kubernetes 1.34.3 and etcd 3.5.16
-  conditions: one sample of a minute and three runs of Helm 4.2, on an overloaded host, which lengthens the restart many times
+  conditions: one sample of two minutes and three runs of Helm 4.2, on a host that was otherwise nearly idle
   rows:
-    "Memory, MB": [267, 1420]
-    "Controller manager's memory, MB": [44.4, 127]
-    "CPU, % of a core": [4.62, 14.4]
-    "Disk writes, GB a day": [2.78, 24.3]
-    "Disk flushes, thousands a day": [257, 1350]
-    "helm list -A: CPU in total, s": [3.44, 5.22]
-    "helm list -A: the server's share, s": [0.93, 2.27]
-    "Restart after a kill, s": [24.2, 78.2]
-    "Restart: CPU, s": [6.26, 23.2]
-    "Restart: memory afterwards, MB": [201, 926]
-    "Restarted controller manager, MB": [47, 118]
+    "Memory, MB": [265, 1450]
+    "Controller manager's memory, MB": [44.6, 134]
+    "CPU, % of a core": [4.47, 19.7]
+    "Disk writes, GB a day": [2.75, 26.4]
+    "Disk flushes, thousands a day": [212, 3010]
+    "helm list -A: CPU in total, s": [2.89, 5.11]
+    "helm list -A: the server's share, s": [0.7, 1.45]
+    "Restart after a kill, s": [3.89, 18.2]
+    "Restart: CPU, s": [4.57, 18.7]
+    "Restart: memory afterwards, MB": [202, 927]
+    "Restarted controller manager, MB": [45.9, 122]
 creates:
   title: Creates per second (higher is better)
   command: creates ARGS=--rounds=3

@@ -1,7 +1,7 @@
 """A cluster with simulated nodes. They store and move data as they are told; skiff's code makes the decisions."""
 
 import dataclasses
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -72,6 +72,9 @@ class SimulatedCluster(Cluster):
         self.history = History()
         #: The volumes whose data the owner has chosen.
         self.chosen: set[str] = set()
+        #: The PVCs that nothing writes to, and the earlier snapshots of theirs that the last backup has reported.
+        self.idle: Collection[str] = ()
+        self.shared: set[str] = set()
 
     async def nodes(self) -> dict[str, Obj]:
         ready = {"spec": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
@@ -99,7 +102,7 @@ class SimulatedCluster(Cluster):
 
     def write(self) -> None:
         for name, data in self.data.items():
-            if data.live:
+            if data.live and data.claim not in self.idle:
                 data.live = f"{name} at {self.clock.advance()}"
                 self.history.write(name, data.live)
 
@@ -138,16 +141,35 @@ class SimulatedCluster(Cluster):
         if (data := self.data[name]).trash and not data.live:
             data.live, data.trash = data.trash.content, None
 
-    def upload(self, restic: MemoryRestic, node: str, run: str, marks: Mapping[str, str], lies: bool) -> NodeBackup:
-        """Stores a node's part. `marks` has the consistency by PVC. One that `lies` also reports others' volumes."""
+    def upload(
+        self,
+        restic: MemoryRestic,
+        node: str,
+        run: str,
+        marks: Mapping[str, str],
+        lies: bool,
+        reusable: Mapping[str, str],
+    ) -> NodeBackup:
+        """Stores a node's part. `marks` has the consistency by PVC. One that `lies` also reports others' volumes.
+
+        A volume that is not `idle` changes while it is read.
+        """
         cluster_id, stored = self.layout.state.name, {}
         run_tags = [f"{RUN_TAG}={run}"] if run else []
         tags = [VOLUME_TAG, f"cluster={cluster_id}", "incarnation=", *run_tags]
         for name, data in self.data.items():
             if data.live if data.node == node else lies:
+                files, changes = {name: data.live if data.node == node else "forged"}, ""
+                if data.claim not in self.idle:
+                    snapshot = restic.add(node, tags, {name: "read too early"})[:8]
+                    changes = restic.add(node, tags, files)[:8]
+                elif name in reusable and restic.read(reusable[name]) == files:
+                    snapshot = reusable[name]
+                else:
+                    snapshot = restic.add(node, tags, files)[:8]
                 stored[name] = VolumeBackup(
-                    snapshot=restic.add(node, tags, {name: "read too early"})[:8],
-                    changes=restic.add(node, tags, {name: data.live if data.node == node else "forged"})[:8],
+                    snapshot=snapshot,
+                    changes=changes,
                     consistency=Consistency(marks.get(data.claim, "consistent")),
                     generation=data.generation,
                     trashed=data.trash.name if data.trash else "",
@@ -161,6 +183,7 @@ class SimulatedCluster(Cluster):
             stored=stored,
         )
         datastore = dict(self.client.objects) if node == CONTROL_PLANE else {}
+        self.shared |= {saved.snapshot for saved in stored.values()} & set(reusable.values())
         return replace(part, id=restic.add(node, [*part.tags(), *run_tags], datastore))
 
     def extract(self, backups: Backups, identifier: str, name: str) -> str:
@@ -168,7 +191,7 @@ class SimulatedCluster(Cluster):
         entry = manifest.volume(name)
         assert entry is not None
         restic, saved = MemoryRestic(self.storage, backups.access(manifest, entry.node)), manifests.saved_data(entry)
-        return (restic.read(saved.snapshot) | restic.read(saved.changes))[name]
+        return (restic.read(saved.snapshot) | restic.read(saved.changes or saved.snapshot))[name]
 
     async def replicate(self, volume: Volume) -> None:
         data, moment = self.data[volume.name], self.clock.advance()

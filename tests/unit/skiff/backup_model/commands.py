@@ -112,13 +112,14 @@ async def back_up(
     With a `namespace`, it is the state that a rollback saves.
     """
 
-    async def write_part(self: Any, part: Part, agent: object, node: object, in_main: set[str]) -> None:
+    async def write_part(self: Any, part: Part, agent: object, in_main: set[str]) -> None:
         part.is_worker = part.node in WORKERS
         worker = part.node if part.is_worker else ""
         earlier = self.writer.prepare(worker, self.interval) if worker else in_main
         restic = self.writer.repository.restic(worker)
-        report = cluster.upload(restic, part.node, self.request.run, marks, lies=part.node == incident)
-        part.backup = self.writer.accept(worker, report, earlier)
+        reusable = self.writer.reusable(worker, part.node, self.request.incarnation)
+        report = cluster.upload(restic, part.node, self.request.run, marks, part.node == incident, reusable)
+        part.backup = self.writer.accept(worker, report, earlier, reusable)
 
     async def write_status(**changes: object) -> None:
         operation.status = replace(operation.status, **changes)

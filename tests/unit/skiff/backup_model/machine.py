@@ -102,6 +102,7 @@ class BackupMachine(RuleBasedStateMachine):
         self, name: str, is_scheduled: bool, marks: Mapping[str, str], incident: str = "", namespace: str = ""
     ) -> None:
         self.cluster.write()
+        self.cluster.shared.clear()
         moment, date = self.time.advance(), self.time.now()
         snapshots, before = self.storage.ids(), self.stored_manifests(name)
         with suppress(KilledError):
@@ -118,7 +119,7 @@ class BackupMachine(RuleBasedStateMachine):
             ]
             copies = [replace(copy, is_saved_state=bool(namespace)) for copy in copies]
             bound = {volume.name: claim for claim, volume in self.cluster.bound().items()}
-            added = self.storage.ids() - snapshots
+            added = (self.storage.ids() - snapshots) | self.cluster.shared
             places = {volume: self.cluster.data[volume].node for volume in bound}
             self.retained.append(
                 Backup(key, name, is_scheduled, moment, date, copies, bound, places, added, bool(namespace))
@@ -132,6 +133,12 @@ class BackupMachine(RuleBasedStateMachine):
     @rule(name=schedules, is_scheduled=st.booleans(), incident=st.sampled_from([*WORKERS, *CRASHES]))
     def back_up_with_incident(self, name: str, is_scheduled: bool, incident: str) -> None:
         self.back_up(name, is_scheduled, {}, incident)
+
+    @rule(name=schedules, idle=st.frozensets(claims))
+    def leave_idle(self, name: str, idle: Collection[str]) -> None:
+        """From the second of these backups on, and until the next such event, those PVCs share their snapshots."""
+        self.cluster.idle = idle
+        self.follow_schedule(name, 2, 0, {})
 
     @rule(name=schedules, count=st.sampled_from([2, 4, 10]), pause_days=st.sampled_from([0, 5, 45]), marks=marks)
     def follow_schedule(self, name: str, count: int, pause_days: int, marks: Mapping[str, str]) -> None:
@@ -235,9 +242,8 @@ class BackupMachine(RuleBasedStateMachine):
     def forge_snapshots(self, name: str, worker: str) -> None:
         """A worker imitates the backup of an earlier version, which has no manifest."""
         before = self.storage.ids()
-        self.cluster.upload(
-            MemoryRestic(self.storage, REPOSITORIES[name].for_worker(worker)), worker, "", {}, lies=True
-        )
+        restic = MemoryRestic(self.storage, REPOSITORIES[name].for_worker(worker))
+        self.cluster.upload(restic, worker, "", {}, lies=True, reusable={})
         self.foreign |= self.storage.ids() - before
         self.has_forgeries = True
 

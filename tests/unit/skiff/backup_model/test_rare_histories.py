@@ -6,7 +6,8 @@ from operator import methodcaller
 
 import pytest
 
-from skiff.backup import retention
+from contracts.backup_manifests import Manifest
+from skiff.backup import records, retention
 from skiff.backup.namespace_restore_plan import ROLLBACK_QUOTA
 from skiff.backup.rollback_progress import PROGRESS
 from tests.unit.skiff.backup_model import commands
@@ -22,6 +23,7 @@ SLOW_CLOCK, RIGHT_CLOCK, FAST_CLOCK = (methodcaller("set_clock", days * DAY) for
 ROLL_BACK, UNDO = methodcaller("roll_back", pick=1), methodcaller("roll_back", pick=0)
 LOSE_NODE = methodcaller("lose_or_replace_node", "w1")
 FAIL_OVER = methodcaller("bring_back", CLAIM, is_failover=True, pick=None)
+LEAVE_IDLE = methodcaller("leave_idle", "nas", CLAIMS)
 HISTORIES = {
     "a node is lost after a rollback": [BACK_UP, ROLL_BACK, LOSE_NODE, FAIL_OVER],
     "a rollback is undone": [BACK_UP, ROLL_BACK, UNDO, LOSE_NODE, FAIL_OVER],
@@ -63,6 +65,18 @@ HISTORIES = {
         methodcaller("delete_or_recreate_claim", CLAIM, new_node=None),
         methodcaller("bring_back", CLAIM, is_failover=False, pick=0),
     ],
+    "idle volumes outlast the backups that stored them": [
+        methodcaller("edit_schedule", "nas", Policy(2), is_confirmed=True),
+        LEAVE_IDLE,
+        BACK_UP,
+        methodcaller("delete_backup", pick=1),
+        methodcaller("roll_back", pick=0),
+        BACK_UP,
+        LOSE_NODE,
+        FAIL_OVER,
+        BACK_UP,
+        BACK_UP,
+    ],
     "retention lowered while backups are torn": [
         methodcaller("edit_schedule", "nas", Policy(1), is_confirmed=False),
         methodcaller("back_up", "nas", True, {CLAIM: "inconsistent"}),
@@ -93,6 +107,20 @@ def test_the_model_notices_the_expiry_of_the_backup_of_a_rollback(monkeypatch: p
     monkeypatch.setattr(retention, "_best_on_branch", lambda *_: "")
     with pytest.raises(AssertionError, match=r"^removed what the last good copy since a restore keeps"):
         test_history_agrees_with_the_model(HISTORIES["backups lack a volume after its rollback"])
+
+
+def test_the_model_notices_the_removal_of_a_shared_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
+    used = records.used_snapshots
+
+    def only_first_owner(backups: Sequence[Manifest], worker: str) -> set[str]:
+        seen.update({key: manifest.id for manifest in backups for key in used([manifest], worker) - seen.keys()})
+        return {key for manifest in backups for key in used([manifest], worker) if seen[key] == manifest.id}
+
+    seen: dict[str, str] = {}
+    monkeypatch.setattr(records, "used_snapshots", only_first_owner)
+    monkeypatch.setattr(records, "shared_snapshots", lambda *_: set())
+    with pytest.raises(AssertionError):
+        test_history_agrees_with_the_model(HISTORIES["idle volumes outlast the backups that stored them"])
 
 
 def test_the_backup_of_an_unfinished_rollback_expires_only_afterwards() -> None:

@@ -8,7 +8,7 @@ A volume in which nothing has changed needs no new snapshot, which saves a resti
 import hashlib
 import os
 import struct
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -36,6 +36,8 @@ class Parent(msgspec.Struct):
     racy: RacyWindow
     #: The volume's `Fingerprint` before restic read it; "" if the snapshot may differ from that state.
     fingerprint: str = ""
+    #: Whether the snapshot was found to have all entries of that state.
+    is_compared: bool = False
 
 
 class Fingerprint:
@@ -56,7 +58,9 @@ class Fingerprint:
         self._last_change_ns = max(self._last_change_ns, info.st_ctime_ns)
 
     def result(self, scan: Scan) -> str:
-        """Returns the hash of the entries of `scan`, or "" if one of them could change without getting a new ctime."""
+        """Returns the hash of the entries of `scan`, or "" if it lacks some, or one may change but keep its ctime."""
+        if scan.is_too_large or scan.has_long_paths:
+            return ""
         if scan.has_racy_files or self._last_change_ns >= scan.window.since_ns:
             return ""
         return self._hash.hexdigest()
@@ -73,13 +77,22 @@ def load(record: Path, trusted_snapshots: Iterable[str]) -> Parent:
     return parent
 
 
-def is_current(record: Path, snapshot: str, fingerprint: str) -> bool:
-    """Returns whether this node has made `snapshot` from a volume that had this fingerprint."""
+def is_current(record: Path, snapshot: str, fingerprint: str, has_all_entries: Callable[[], bool]) -> bool:
+    """Returns whether this node has made `snapshot` from a volume that had this fingerprint.
+
+    A disk that was away while restic read leaves no trace in the volume's metadata, and no later backup would make up
+    for it. So `has_all_entries` has to confirm each snapshot once.
+    """
     try:
         parent = load(record, [snapshot])
     except FullReadError:
         return False
-    return bool(fingerprint) and parent.fingerprint == fingerprint
+    if not fingerprint or parent.fingerprint != fingerprint:
+        return False
+    if not parent.is_compared and has_all_entries():
+        parent.is_compared = True
+        save(record, parent)
+    return parent.is_compared
 
 
 def save(record: Path, parent: Parent) -> None:

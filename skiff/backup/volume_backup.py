@@ -5,6 +5,7 @@ import stat
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -250,7 +251,8 @@ class VolumeUploader:
         record = (self.restic.cache or self.layout.backup_cache) / "parents" / copy.path.name
         previous = self.reusable.get(copy.path.name, "")
         is_trusted = can_be_parent and previous in self.trusted_snapshots
-        if is_trusted and parent_snapshots.is_current(record, previous, copy.fingerprint):
+        has_all_entries = partial(self._has_all_entries, copy, previous)
+        if is_trusted and parent_snapshots.is_current(record, previous, copy.fingerprint, has_all_entries):
             self._count_snapshot()
             self.report(f"{self._title([copy.path.name])} has not changed since its last backup")
             copy.snapshot = previous
@@ -310,7 +312,7 @@ class VolumeUploader:
         group = []
         for copy in copies:
             copy.after.check_capturable()
-            entries = self._stored_entries(copy)
+            entries = self._stored_entries(copy, copy.snapshot)
             copied = entries.select(path for path, entry in entries.items() if not copy.before.window.covers(entry))
             scratch, excluded = self.directory / SCRATCH / copy.path.name, self.excluded.get(copy.path.name, ())
             group.append(StagedChanges(copy.path, copied, scratch, budget, excluded))
@@ -335,9 +337,17 @@ class VolumeUploader:
             stored[copy.path.name] = replace(described, changes=snapshot, pause_seconds=round(seconds, 3))
         return stored
 
-    def _stored_entries(self, copy: _LiveCopy) -> Entries:
-        """Returns the entries from before the copy that it has. It may have missed some in a renamed directory."""
-        ctimes = self.restic.ctimes(copy.snapshot)
+    def _has_all_entries(self, copy: _LiveCopy, snapshot: str) -> bool:
+        try:
+            stored = self._stored_entries(copy, snapshot)
+        except (ResticError, ValueError):
+            return False
+        # A scan does not keep the ctime of an excluded directory.
+        return all(path in stored or path in copy.before.excluded for path in copy.before.entries)
+
+    def _stored_entries(self, copy: _LiveCopy, snapshot: str) -> Entries:
+        """Returns the entries from before the copy that a snapshot has. It may lack some of a renamed directory."""
+        ctimes = self.restic.ctimes(snapshot)
         return copy.before.entries.select(
             path
             for path, entry in copy.before.entries.items()

@@ -51,6 +51,7 @@ class FakeRestic:
         self.unreadable_snapshots: list[str] = []
         #: By snapshot and path; None for a directory.
         self.files: dict[str, dict[str, bytes | None]] = {}
+        self._ctimes: dict[str, dict[str, int]] = {}
         #: By path: the error with which it can be neither stored nor restored.
         self.errors: dict[str, str] = {}
         self.after_upload: Callable[[str], object] = lambda name: None
@@ -76,14 +77,16 @@ class FakeRestic:
         found = [path for name in names for path in (directory / name, *sorted((directory / name).rglob("*")))]
         found = [path for path in found if path.exists()]  # links lead nowhere in a host directory's mount
         files = {f"/{path.relative_to(directory)}": None if path.is_dir() else path.read_bytes() for path in found}
+        ctimes = {f"/{path.relative_to(directory)}": path.lstat().st_ctime_ns // 1000 for path in found}
         self.after_upload(names[0])
         identifier = f"{next(self._numbers):08x}"
+        self._ctimes[identifier] = ctimes
         self.files[identifier] = {path: data for path, data in files.items() if path not in self.errors}
         self.listing.append({"id": identifier, "hostname": host, "tags": tags, "parent": parent})
         return identifier, "".join(self.errors.get(path, "") for path in files)
 
     def ctimes(self, snapshot: str) -> dict[str, int]:
-        return dict.fromkeys(self.files[snapshot], 0)
+        return {path: self._ctimes[snapshot][path] for path in self.files[snapshot]}
 
     def restore_readable(self, snapshot: str, names: Sequence[str], target: Path) -> dict[str, str]:
         files = {path: data for path, data in self.files[snapshot].items() if path.split("/")[1] in names}

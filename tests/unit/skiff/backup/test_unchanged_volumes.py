@@ -12,6 +12,7 @@ import pytest
 from contracts.backup_manifests import Manifest
 from skiff.backup import parent_snapshots
 from skiff.backup.capture import scan
+from skiff.backup.restic import ResticError
 from skiff.backup.restic_output import Damage
 from tests.unit.skiff.backup.fakes import FakeNode
 
@@ -37,6 +38,7 @@ def test_the_restic_calls_do_not_grow_with_the_unchanged_volumes(node: FakeNode)
     for number in range(4, 11):
         node.add_volume(f"pvc-{number}", f"app-{number}/data", "a")
     node.back_up()
+    node.back_up()  # this one lists each snapshot
     restic = node.repositories[str(node.access)] = Mock(wraps=node.restic, cache=None, unreadable_snapshots=[])
     node.skiff("backup create")
     assert Counter(name for name, _, _ in restic.method_calls) <= Counter(snapshots=5, check=1, backup=2)
@@ -108,6 +110,40 @@ def test_a_mapped_file_can_change_without_a_new_ctime(node: FakeNode, monkeypatc
     assert uploaded_by_next_backup(node) == {"pvc-2"}
     monkeypatch.setattr(node.writers, "mapped_inodes", Mock(side_effect=OSError("the kubelet is down")))
     assert uploaded_by_next_backup(node) == set(node.claims)
+
+
+@pytest.mark.parametrize("fault", ["missing", "other file", "unlistable"])
+def test_a_snapshot_is_shared_only_if_it_has_the_files_of_the_volume(node: FakeNode, fault: str) -> None:
+    """A disk below the volume, or of its mergerfs pool, may have been away only while restic read."""
+    node.back_up()
+    wrong, real_ctimes = snapshots(node.backups[0])["pvc-2"], node.restic.ctimes
+
+    def ctimes(snapshot: str) -> dict[str, int]:
+        if snapshot == wrong and fault == "unlistable":
+            raise ResticError("cannot load a tree")
+        return real_ctimes(snapshot) | ({"/pvc-2/file": 1} if snapshot == wrong and fault == "other file" else {})
+
+    if fault == "missing":
+        del node.restic.files[wrong]["/pvc-2/file"]
+    node.restic.ctimes = ctimes
+    assert uploaded_by_next_backup(node) == {"pvc-2"}
+    assert node.restic.files[snapshots(node.backups[-1])["pvc-2"]]["/pvc-2/file"] == b"saved"
+    assert uploaded_by_next_backup(node) == set()
+
+
+def test_a_file_that_is_too_deep_for_the_scan_may_have_changed(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scan, "MAX_PATH_BYTES", 5)
+    (file := node.file("pvc-2").with_name("too-long") / "file").parent.mkdir()
+    file.write_text("saved")
+    node.back_up()
+    file.write_text("changed")
+    assert uploaded_by_next_backup(node) == {"pvc-2"}
+
+
+def test_a_volume_with_too_many_files_to_compare_has_no_fingerprint(node: FakeNode) -> None:
+    settled = scan.scan(node.file("pvc-1").parent, frozenset())
+    settled.is_too_large = True
+    assert not parent_snapshots.Fingerprint(()).result(settled)
 
 
 def test_a_snapshot_that_lacks_unreadable_files_is_not_shared(node: FakeNode) -> None:

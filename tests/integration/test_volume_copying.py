@@ -6,9 +6,10 @@ import os
 import random
 import shutil
 import subprocess
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -16,8 +17,6 @@ from kubelet.volumes.local_path_store import DIVERGED, MIGRATED, ClaimRecord, Lo
 from skiff.backup.capture.scan import SETTLE_NS
 from skiff.node.config.component_processes import storage_agent_command
 from skiff.storage import agent_client, copying, protocol
-from skiff.storage.agent.delta_receiver import DeltaReceiver
-from skiff.storage.agent.delta_sender import DeltaSender
 from skiff.storage.agent.file_list import Round
 from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.sender import Sender
@@ -108,14 +107,17 @@ def fill(live: Path) -> None:
         file.write(b"end")
 
 
-@pytest.mark.parametrize(
-    "lacking", [None, DeltaReceiver.describe_base, pytest.param(DeltaSender.prepare, marks=pytest.mark.long)]
-)
+def force_rsync(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Makes transfers use rsync, as they do for a volume that has too many files to list."""
+    monkeypatch.setattr(GroupCopy, "_begin_blocks", AsyncMock(return_value="the test asks for it"))
+
+
+@pytest.mark.parametrize("transport", ["blocks", "rsync"])
 async def test_everything_survives_also_writes_that_leave_no_trace(
-    pair: Pair, monkeypatch: pytest.MonkeyPatch, lacking: Callable[..., object] | None
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, transport: str
 ) -> None:
-    if lacking:  # as on a node of an earlier version, so that rsync is used
-        monkeypatch.setitem(protocol.METHODS, lacking, protocol.Method("unknown", None))
+    if transport == "rsync":
+        force_rsync(monkeypatch)
     live = pair.live
     fill(live)
     with (live / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
@@ -145,7 +147,7 @@ async def test_everything_survives_also_writes_that_leave_no_trace(
         assert copy.source.relayed_bytes < 500_000, "only differences are sent"
         assert describe_tree(pair.replica) == complete, "an interruption here would leave the last replica intact"
         await pair.finish(copy)
-    assert ("needs `skiff upgrade`" in copy.outcomes[VOLUME].fallback) == bool(lacking)
+    assert bool(copy.outcomes[VOLUME].fallback) == (transport == "rsync")
 
 
 @pytest.mark.long
@@ -253,10 +255,10 @@ async def test_what_the_destination_cannot_store_marks_its_replica(pair: Pair, m
 async def test_nothing_is_dropped_if_a_node_cannot_check_attributes(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, key: str
 ) -> None:
-    for method in (Receiver.expect_attributes, DeltaReceiver.describe_base):
-        monkeypatch.setitem(protocol.METHODS, method, protocol.Method("unknown", None))
+    force_rsync(monkeypatch)
+    monkeypatch.setitem(protocol.METHODS, Receiver.expect_attributes, protocol.Method("unknown", None))
     os.setxattr(pair.live, key, b"kept")
-    with pytest.raises(AgentError, match=r"needs `skiff upgrade`|security\.note"):
+    with pytest.raises(AgentError, match="run `skiff upgrade` there"):
         await pair.replicate()
 
 

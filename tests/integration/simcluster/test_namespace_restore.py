@@ -152,8 +152,8 @@ def test_a_waiting_pvc_gets_its_orphaned_volume(
     cluster.create(app.body | {"metadata": {"name": "app"}})
     cluster.wait("pvc/data", lambda claim: "node-1" in claim["metadata"].get("annotations", {}).values())
     cluster.wait_until_idle()
-    assert " orphaned " in run("list")
+    assert " orphaned " in run("local")
     run("undelete", "pvc-1", f"--as={key}")
     cluster.wait("pod/app", lambda app: app["spec"].get("nodeName") == "node-2")
-    assert " bound " in run("list")
+    assert " bound " in run("local")
     assert len(cluster.list("persistentvolumes")) == 1

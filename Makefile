@@ -58,10 +58,10 @@ up:                   ## install what is missing, link the commands, and start a
 	@bash deploy/setup/link-commands.sh add "$(BINDIR)"
 	@.venv/bin/skiff up
 
-link: .venv/.runtime  ## link skiff and skiffctl into BINDIR (/usr/local/bin, or ~/.local/bin without root)
+link: .venv/.runtime  ## link skiff and skiffctl into BINDIR (/usr/local/bin, or ~/.local/bin without root), and add kubectl if there is none
 	@bash deploy/setup/link-commands.sh add "$(BINDIR)"
 
-unlink:               ## remove this clone's links from BINDIR
+unlink:               ## remove this clone's commands from BINDIR
 	@bash deploy/setup/link-commands.sh remove "$(BINDIR)"
 
 dev: .venv/.runtime   ## run a temporary cluster with simulated nodes, without root

@@ -24,8 +24,13 @@ skew() {
 }
 
 best=$(version_of "$target")
-# Inside a suite, PATH begins with our own directory.
-host=$(type -ap kubectl | while read -r path; do [[ $path -ef $target ]] || { version_of "$path"; break; }; done || true)
+host=
+while read -r path; do
+  # Inside a suite, PATH begins with our own directory. The wrapper of `make up` would report that kubectl, or skiffctl.
+  if [[ $path -ef $target ]] || grep -qsxI "# skiff's kubectl wrapper" "$path"; then continue; fi
+  host=$(version_of "$path")
+  break
+done < <(type -ap kubectl)
 if (($(skew "$host") <= 1 || $(skew "$host") <= $(skew "$best"))); then
   rm -f "$target"
   best=$host

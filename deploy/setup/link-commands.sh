@@ -1,12 +1,20 @@
 #!/usr/bin/env bash
 # Usage: link-commands.sh add|remove DIRECTORY
-# Links this clone's skiff and skiffctl into DIRECTORY, or removes those links. Never touches any other file.
+# Links this clone's skiff and skiffctl into DIRECTORY, or removes those links. On a host without kubectl, it also
+# manages a wrapper of that name. Never touches any other file.
 # Failing to add a link is only a warning, because the cluster works without it.
 set -euo pipefail
 action=$1 directory=$2
 [[ -n $directory ]] || exit 0
 root=$(cd "$(dirname "$0")/../.." && pwd -P)
 
+# The wrapper runs the skiffctl next to it, and so belongs to the installation that owns that link.
+manage_wrapper() {
+  [[ $(readlink "$directory/skiffctl") == "$root/.venv/bin/skiffctl" ]] || return 0
+  sh "$root/deploy/package/kubectl-wrapper" "$action" "$directory"
+}
+
+if [[ $action == remove ]]; then manage_wrapper; fi
 for name in skiff skiffctl; do
   link=$directory/$name target=$root/.venv/bin/$name
   if [[ $action == remove ]]; then
@@ -27,3 +35,4 @@ for name in skiff skiffctl; do
     echo "setup: cannot create $link; use $target, or run \`make link BINDIR=DIRECTORY\`" >&2
   fi
 done
+if [[ $action == add ]]; then manage_wrapper || echo "setup: cannot create $directory/kubectl; use skiffctl instead" >&2; fi

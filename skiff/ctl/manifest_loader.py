@@ -16,6 +16,7 @@ from component_base import subprocesses
 from component_base.lazy_httpx import httpx
 from component_base.tls_contexts import system_context
 from skiff.ctl.failures import ErrorCollector
+from skiff.ctl.kubectl_wrapper import find_kubectl
 from skiff.errors import CommandError
 
 _SUFFIXES = (".json", ".yaml", ".yml")
@@ -57,15 +58,15 @@ def load(
 
 
 def _run_kustomize(directory: str) -> str:
-    for command in (("kustomize", "build"), ("kubectl", "kustomize")):
-        if shutil.which(command[0]):
+    for program, verb in ((shutil.which("kustomize"), "build"), (find_kubectl(), "kustomize")):
+        if program:
             result = subprocesses.run(
-                [*command, "--", directory], capture_output=True, text=True, cwd=subprocesses.CURRENT_DIRECTORY
+                [program, verb, "--", directory], capture_output=True, text=True, cwd=subprocesses.CURRENT_DIRECTORY
             )
             if result.returncode:
                 raise CommandError(result.stderr.strip())
             return result.stdout
-    raise CommandError("-k needs kustomize or kubectl; install one of them")
+    raise CommandError("-k needs kustomize or the real kubectl; install one of them")
 
 
 def _read_sources(name: str, recursive: bool) -> Iterator[tuple[str, str]]:

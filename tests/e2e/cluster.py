@@ -20,6 +20,7 @@ from typing import Any, Self
 
 import pytest
 
+from skiff.ctl.kubectl_wrapper import find_kubectl
 from tests.support import waiting
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import Switch, state_directories
@@ -64,7 +65,7 @@ def all_kubectls() -> list[Path]:
     """Returns the versioned binaries of Google's SDK, oldest first, and then the kubectl on PATH."""
     versioned = [path for directory in KUBECTL_DIRECTORIES for path in Path(directory).glob("kubectl.1.*")]
     versioned.sort(key=lambda path: [int(part) for part in path.name.split(".")[1:]])
-    on_path = shutil.which("kubectl")
+    on_path = find_kubectl()
     # The SDK's own `kubectl` only starts one of those.
     if on_path is None or (versioned and "google-cloud-sdk" in Path(on_path).resolve().parts):
         return versioned

@@ -21,9 +21,10 @@ tar -xzf /packages/*-1-linux-*.tgz -C /root
 /root/skiff-0.0.0-1/setup install
 output=$(unshare --net skiff up 2>&1 || true)
 for program in containerd runc nft iptables haproxy "CNI plugins"; do [[ $output == *"$program"* ]]; done
+[[ $(kubectl version --client 2>&1) == "This is skiffctl"* ]]
 $old/setup remove
 hash -r
-[[ ! -e $versions && ! -L /usr/local/bin/skiff ]]
+[[ ! -e $versions && ! -L /usr/local/bin/skiff && ! -e /usr/local/bin/kubectl ]]
 
 step "a package named containerd.io satisfies the dependencies"
 printf '%s\n' "Package: containerd.io" "Version: 1" "Architecture: all" "Conflicts: containerd, runc" "Maintainer: none" \
@@ -63,7 +64,7 @@ spec:
         command: [httpd, -f, -h, /data]
         volumeMounts: [{name: data, mountPath: /data}]
 END
-node skiffctl expose deployment web --port=80
+node kubectl expose deployment web --port=80
 node skiffctl create ingress web '--rule=/*=web:80'
 node skiffctl rollout status deployment/web --timeout=300s
 node skiffctl exec deployment/web -- sh -c 'echo kept >/data/index.html'
@@ -102,7 +103,7 @@ responds
 step "remove and purge keep the running node and its data"
 pids=$(components_of $new)
 apt remove skiff
-[[ ! -L /usr/bin/skiff && $(components_of $new) == "$pids" ]]
+[[ ! -L /usr/bin/skiff && ! -e /usr/bin/kubectl && $(components_of $new) == "$pids" ]]
 responds
 node $new/bin/skiff down
 apt purge skiff

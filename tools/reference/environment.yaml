@@ -11,6 +11,7 @@ skiff:
   ETCD_*: Flags of a [datastore](datastore.md) that you start yourself, such as `ETCD_DATA_DIR` for `--data-dir`.
 skiffctl:
   KUBECONFIG: Kubeconfig files, separated by colons.
+  SKIFF_KUBECTL_WRAPPER: The path of the [kubectl wrapper](installation.md#if-the-host-has-no-kubectl), which sets this when it starts skiffctl.
   SKIFFCTL_TRACE: If set, shows the traceback of an unexpected error.
   KUBE_EDITOR: The editor for `skiffctl edit`.
   KUBECTL_EXTERNAL_DIFF: The diff tool for `skiffctl diff`.
@@ -27,6 +28,7 @@ Tests and development:
   SKIFF_PYTHON: The interpreter with which `make` creates `.venv`.
   SKIFF_FAILPOINTS: Injects faults in crash tests; see `component_base/failpoints.py`.
 Internal (do not set):
+  SKIFF_KUBECTL_CALLS: The programs that the kubectl wrapper has started, by which it notices that one calls it back.
   SKIFF_ENVTEST_RBAC_DIR: Passes RBAC objects and records between `skiff envtest` and its clusters.
   SKIFF_ROOTLESS_NODE: Marks the processes in a rootless node's namespaces.
   SKIFF_ROOTLESS_COMMAND: Passes a command into that node's cgroups.

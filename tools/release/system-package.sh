@@ -59,7 +59,7 @@ for command in skiff:skiff skiffctl:skiff.ctl; do
   printf '#!%s\nimport sys\n\nfrom %s.__main__ import main\n\nsys.exit(main())\n' "$prefix/bin/python3.11" "${command#*:}" |
     install -m 755 /dev/stdin "$tree/bin/${command%:*}"
 done
-install -m 755 deploy/package/setup "$tree"
+install -m 755 deploy/package/{setup,kubectl-wrapper} "$tree"
 git ls-files -z deploy/samples | tar -c --null -T - | tar -x --no-same-owner --strip-components=1 -C "$tree"
 echo "$version" >"$tree/VERSION"
 find "$tree" -name __pycache__ -prune -exec rm -r {} +
@@ -70,7 +70,7 @@ mkdir "$work/deb/DEBIAN" "$work/deb/usr/bin"
 ln -s /opt/skiff-cluster/current/bin/{skiff,skiffctl} "$work/deb/usr/bin"
 size=$(find "$tree" -type f -printf '%s\n' | awk '{ bytes += $1 } END { printf "%d", bytes / 1024 }')
 sed "s/@VERSION@/$version/; s/@ARCH@/$arch/; s/@SIZE@/$size/" deploy/package/control >"$work/deb/DEBIAN/control"
-install -m 755 deploy/package/postinst "$work/deb/DEBIAN"
+install -m 755 deploy/package/{postinst,prerm} "$work/deb/DEBIAN"
 cat deploy/package/{postrm,setup} | install -m 755 /dev/stdin "$work/deb/DEBIAN/postrm"
 chmod -R go-w,a+rX "$work/deb"
 find "$work/deb" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +

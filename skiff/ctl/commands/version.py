@@ -1,11 +1,13 @@
 """The `version` and `completion` commands."""
 
+import os
 from importlib.metadata import version as version_of
 from typing import Any
 
 import click
 from click.shell_completion import get_completion_class
 
+from skiff.ctl.kubectl_wrapper import INSTALL_URL, WRAPPER_VARIABLE
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import get_printer
 from skiff.ctl.session import Session
@@ -15,6 +17,8 @@ from skiff.ctl.session import Session
 @click.option("--client", is_flag=True, help="Only show the client version.")
 async def version_command(session: Session, client: bool, output: str) -> None:
     """Show the client and server versions."""
+    if wrapper := os.environ.get(WRAPPER_VARIABLE):
+        click.echo(f"This is skiffctl, which {wrapper} runs until you install kubectl: {INSTALL_URL}", err=True)
     client_version = f"v{version_of('skiff-cluster')}+skiffctl"
     info: dict[str, Any] = {"clientVersion": {"gitVersion": client_version}}
     if (render := get_printer(output)) is not None:
@@ -33,6 +37,6 @@ def completion_command(session: Session, shell: str) -> None:
     """Print a shell completion script. Usage: source <(skiffctl completion bash)"""
     completion_class = get_completion_class(shell)
     assert completion_class is not None
-    click.echo(
-        completion_class(click.get_current_context().find_root().command, {}, "skiffctl", "_SKIFFCTL_COMPLETE").source()
-    )
+    name = "kubectl" if os.environ.get(WRAPPER_VARIABLE) else "skiffctl"
+    root = click.get_current_context().find_root().command
+    click.echo(completion_class(root, {}, name, "_SKIFFCTL_COMPLETE").source())

@@ -1,7 +1,6 @@
 """`wait_until_idle` waits for operators to start, and notices those that have died."""
 
 import os
-import shutil
 import subprocess
 import sys
 import time
@@ -9,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from skiff.ctl.kubectl_wrapper import find_kubectl
 from skiff.testing import Cluster, ClusterError
 
 WATCH = "exec kubectl get configmaps --watch"
@@ -59,7 +59,7 @@ def test_an_operator_may_use_the_tests_kubeconfig(cluster: Cluster) -> None:
         assert "watch" in [request.verb for request in cluster.recorded_requests()]
 
 
-@pytest.mark.skipif(not shutil.which("kubectl"), reason="needs kubectl")
+@pytest.mark.skipif(not find_kubectl(), reason="needs kubectl")
 def test_an_operator_may_poll(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skiff.testing.operators.READY_SECONDS", 0.1)
     with cluster.run_operator(["sh", "-c", "kubectl get --raw /api/v1/pods; exec sleep 600"]):

@@ -1,12 +1,12 @@
 """Simulated nodes report what real ones do, and say so where they cannot. tests/e2e/rootless compares both."""
 
 import json
-import shutil
 import subprocess
 
 import pytest
 
 from component_base.subprocesses import python_command
+from skiff.ctl.kubectl_wrapper import find_kubectl
 from skiff.testing import Cluster, ClusterError
 
 POD = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: 'ngnix:typo'}]}}"
@@ -27,7 +27,7 @@ def test_the_life_of_a_pod(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("kubectl"), reason="there is no kubectl on this machine")
+@pytest.mark.skipif(not find_kubectl(), reason="there is no kubectl on this machine")
 def test_an_interactive_pod_fails_instead_of_hanging(cluster: Cluster) -> None:
     command = ["kubectl", "run", "b", "--image=busybox", "--restart=Never", "--rm", "-i", "--", "echo", "hi"]
     result = subprocess.run(command, input="", capture_output=True, text=True, timeout=100)

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NoReturn, Self
 
+from skiff.ctl.kubectl_wrapper import find_kubectl
 from tests.support.hosts.build_cache import ROOT, build
 from tests.support.hosts.host import NO_DIRECTORY, SKIFF, Host
 from tests.support.hosts.hypervisors import hypervisor
@@ -145,7 +146,7 @@ class Guest(Host):
         for path, text in files.items():
             (staged / path).parent.mkdir(parents=True, exist_ok=True)
             (staged / path).write_text(text)
-        if kubectl := shutil.which(ROOT / ".venv/kubectl/kubectl") or shutil.which("kubectl"):
+        if kubectl := shutil.which(ROOT / ".venv/kubectl/kubectl") or find_kubectl():
             subprocess.run(["install", "-D", kubectl, staged / "usr/local/bin/kubectl"], check=True)
         assert self._spec.package
         arguments = self._hypervisor.disk, self._spec.package.absolute()

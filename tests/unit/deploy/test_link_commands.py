@@ -32,4 +32,4 @@ def test_foreign_files_and_dangling_links_are_kept(tmp_path: Path) -> None:
 def test_command_elsewhere_on_path_is_not_shadowed(tmp_path: Path) -> None:
     (tmp_path / "skiff").touch(0o755)
     assert "another skiff" in run("add", tmp_path / "bin", f"/usr/bin:/bin:{tmp_path}")
-    assert [link.name for link in (tmp_path / "bin").iterdir()] == ["skiffctl"]
+    assert [link.name for link in (tmp_path / "bin").glob("skiff*")] == ["skiffctl"]

@@ -10,11 +10,11 @@ Each figure is the median of alternating runs. Everything runs in private networ
 """
 
 import ctypes
-import shutil
 import subprocess
 from pathlib import Path
 
 from cri_shim.linux_syscalls import NAMESPACES
+from skiff.ctl.kubectl_wrapper import find_kubectl
 from tools.bench import comparison
 from tools.bench.node import clients, pulls, streams, table
 
@@ -25,7 +25,7 @@ def main() -> None:
     parser = comparison.argument_parser(__doc__, rounds=5)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--list-pods", type=Path, help="the binary of tools/bench/node/list_pods.go")
-    parser.add_argument("--kubectl", default=shutil.which("kubectl"))
+    parser.add_argument("--kubectl", default=find_kubectl())
     parser.add_argument("--baseline", help="the skiffctl of another version")
     parser.add_argument("--scale", type=float, default=1.0, help="a factor for the sizes of the image and the streams")
     arguments = parser.parse_args()

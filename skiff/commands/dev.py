@@ -14,8 +14,10 @@ import click
 from component_base import subprocesses
 from component_base.clock import SystemClock
 from component_base.portability import IS_LINUX
+from component_base.suggested_commands import shell_command
 from skiff.commands.conventions import ProgressPrinter, fail
 from skiff.commands.version_option import kubernetes_version_option
+from skiff.ctl.kubectl_wrapper import client_command
 from skiff.rootless.directory import NodeDirectory, temporary_nodes
 from skiff.testing.cluster import Cluster, ClusterError
 from skiff.testing.fork_server import ForkServer
@@ -136,5 +138,7 @@ def _run_command(command: Sequence[str], kubeconfig: Path) -> NoReturn:
 
 
 def _print_next_steps(kubeconfig: Path) -> None:
-    lessons = f"{Path(sys.executable).with_name('skiffctl')} learn page  # exercises, and the dashboard"
-    click.echo(f"\n  export KUBECONFIG={kubeconfig}\n  kubectl get nodes\n  {lessons}\n\nCtrl-C stops it.")
+    lessons = shell_command("", Path(sys.executable).with_name("skiffctl"), "learn", "page")
+    export = shell_command("export", f"KUBECONFIG={kubeconfig}")
+    nodes = shell_command("", client_command(), "get", "nodes")
+    click.echo(f"\n  {export}\n  {nodes}\n  {lessons}  # exercises, and the dashboard\n\nCtrl-C stops it.")

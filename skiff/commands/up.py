@@ -3,7 +3,6 @@
 import asyncio
 import os
 import shutil
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
@@ -40,6 +39,7 @@ from skiff.commands.node_options import (
     parse_seconds,
     read_token,
 )
+from skiff.ctl.kubectl_wrapper import INSTALL_URL, client_command
 from skiff.errors import CommandError
 from skiff.maintenance import upgrade_checks
 from skiff.manifests.documents import unreadable_files
@@ -53,6 +53,7 @@ from skiff.node.config import (
     settings,
     user_kubeconfig,
 )
+from skiff.node.config.component_names import canonical_name
 from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.node.config.user_kubeconfig import CONTEXT
 from skiff.node.connectivity import diagnosis
@@ -490,7 +491,7 @@ def parse_extra_config(entries: Sequence[str], stored: Mapping[str, str] | None 
         component, dot, flag = name.partition(".")
         if not (component and dot and flag.strip("-") and (equals or flag.endswith("-"))):
             raise CommandError(f"--extra-config: {entry!r} must look like apiserver.audit-log-path=/var/log/audit.log")
-        key = f"{component}.{flag.strip('-')}"
+        key = f"{canonical_name(component)}.{flag.strip('-')}"
         if equals:
             parsed[key] = value
         else:
@@ -540,19 +541,21 @@ def print_next_steps(with_context: bool, layout: Layout) -> None:
     if (node := settings.load(layout.settings)) and node.import_pending:
         click.echo(f"\nOnly the API is up: {settings.IMPORT_PENDING_HINT}.")
         return
-    prefix = "" if with_context else f"KUBECONFIG={layout.admin_kubeconfig} "
+    sudo = "sudo" if os.environ.get("SUDO_USER", "root") != "root" else ""
+    client = [client_command()]
+    if not with_context:  # only root can read that file
+        client = [*sudo.split(), *client, f"--kubeconfig={layout.admin_kubeconfig}"]
+    example = ["create", "deployment", "hello", f"--image={TOOLBOX_IMAGE}", "--", "sleep", "1d"]
+    if SAMPLE.exists():
+        example = ["apply", "-f", str(SAMPLE)]
     state_flag = [] if layout.state == DEFAULT_STATE else [f"--state-dir={layout.state}"]
-    status = shell_command("", *preflight.executable_command(), "status", *state_flag)
-    client = "kubectl"
-    if shutil.which(client) is None:
-        client = str(Path(sys.executable).with_name("skiffctl"))
-        if Path(shutil.which("skiffctl") or "").resolve() == Path(client):  # a package's path changes with each version
-            client = "skiffctl"
-        click.echo(
-            "\nkubectl is not installed: see https://kubernetes.io/docs/tasks/tools. skiffctl takes the same commands."
-        )
-    example = f"create deployment hello --image={TOOLBOX_IMAGE} -- sleep 1d"
+    skiff = preflight.executable_command()
+    # Under sudo, PATH is its secure_path, which the next `sudo` searches too.
+    if os.path.realpath(shutil.which("skiff") or "") == os.path.realpath(skiff[0]):
+        skiff = ["skiff"]
+    if client_command() != "kubectl":
+        click.echo(f"\nkubectl is not installed: see {INSTALL_URL}. skiffctl takes the same commands.")
     click.echo("\nThe cluster is up. Try:")
-    for command in ("get nodes,pods -A", f"apply -f {SAMPLE}" if SAMPLE.exists() else example):
-        click.echo(f"  {prefix}{client} {command}")
-    click.echo(f"  {status}")
+    click.echo(f"  {shell_command('', *client, 'get', 'nodes,pods', '-A')}")
+    click.echo(f"  {shell_command('', *client, *example)}")
+    click.echo(f"  {shell_command(sudo, *skiff, 'status', *state_flag)}")

@@ -470,6 +470,28 @@ def test_next_steps_refer_to_started_cluster(directory: str, status: str, capsys
     assert Path(sample).exists()
 
 
+@pytest.mark.parametrize(("user", "sudo"), [("alice", "sudo "), ("root", "")])
+@pytest.mark.parametrize("with_context", [True, False])
+def test_next_steps_have_sudo_where_they_need_it(
+    user: str,
+    sudo: str,
+    with_context: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    for name in ("kubectl", "skiff"):
+        (tmp_path / name).touch(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("SUDO_USER", user)
+    monkeypatch.setattr("sys.argv", [str(tmp_path / "skiff"), "up"])
+    layout = Layout.of(Path("/var/lib/skiff"))
+    print_next_steps(with_context, layout)
+    client = "kubectl" if with_context else f"{sudo}kubectl --kubeconfig={layout.admin_kubeconfig}"
+    lines = capsys.readouterr().out.splitlines()
+    assert (lines[-3], lines[-1]) == (f"  {client} get nodes,pods -A", f"  {sudo}skiff status")
+
+
 def test_history_retention_is_configurable() -> None:
     for seconds, flags in ((0, []), (parse_history("1h"), ["--etcd-compaction-interval=3600s"])):
         apiserver = component_processes.processes(wanted(history=seconds), Layout.of(Path("/x")))

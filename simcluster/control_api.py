@@ -36,8 +36,6 @@ OWNER = "skiff-testing"
 #: `advance_clock` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it
 #: moves in steps, so that periodic checks run. The steps grow with the elapsed time.
 STEP_SECONDS, STEP_FRACTION, MIN_STEP_SECONDS = 1.0, 0.05, 0.1
-#: An operator is idle if it sends no request this long after the last event or response; kopf waits 0.1 s for more.
-QUIET_SECONDS = 0.3
 #: If `wait_until_idle` times out, it samples requests this long to name the busy clients.
 TRAFFIC_SAMPLE_SECONDS = 1.0
 SNAPSHOT_SECONDS = 60.0
@@ -100,13 +98,13 @@ class ControlApi(ObjectClient):
             self._clock.fire_timers()
             await self._wait_for_components()
 
-    async def wait_until_idle(self, timeout: float) -> None:
-        """Waits until the components are idle and external clients have stopped sending requests."""
+    async def wait_until_idle(self, timeout: float, quiet_period: float) -> None:
+        """Waits until the components are idle, and external clients have been silent for `quiet_period` seconds."""
         loop = cluster_loop()
         try:
             async with asyncio.timeout(timeout):
                 await self._wait_for_components()
-                while (remaining := self._fault_injector.last_activity + QUIET_SECONDS - loop.time()) > 0:
+                while (remaining := self._fault_injector.last_activity + quiet_period - loop.time()) > 0:
                     await asyncio.sleep(remaining)
                     await self._wait_for_components()
         except TimeoutError:

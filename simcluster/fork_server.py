@@ -108,9 +108,9 @@ class TemplateCluster:
     def _stop_loop(self, _: object) -> None:
         self.loop.stop()
 
-    async def _snapshot(self, timeout: float) -> str:
+    async def _snapshot(self, timeout: float, quiet_period: float) -> str:
         """Takes a snapshot once the cluster is idle, and returns the address of its fork server."""
-        await self.control_api.wait_until_idle(timeout)
+        await self.control_api.wait_until_idle(timeout, quiet_period)
         address = self.loop.create_future()
         self._snapshot_requests.append(address)
         self.loop.stop()  # a running loop cannot be forked

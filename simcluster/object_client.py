@@ -80,13 +80,15 @@ class ObjectClient:
                 raise StatusError(error.code, error.reason, text, error.details) from None
             raise InvalidRequestError(text) from None
 
-    async def create(self, obj: Obj | str, namespace: str) -> Obj:
+    async def create(self, obj: Obj | str, namespace: str, validate: bool = True) -> Obj:
+        """Creates one object. An unknown field is an error with `validate`, and is otherwise dropped."""
         manifests = [document for _, document in parse_manifests(obj)]
         if len(manifests) != 1:
             raise InvalidRequestError(f"create takes one object, not {len(manifests)}; use apply for several")
         resource = await self._resource_for(manifests[0])
         path = resource.path(_namespace(manifests[0], namespace))
-        stored = await self._client.create(path, manifests[0], {"fieldManager": self._field_manager})
+        query = {"fieldManager": self._field_manager, **_field_validation(validate)}
+        stored = await self._client.create(path, manifests[0], query)
         await self._wait_until_usable(resource, stored)
         return stored
 
@@ -160,12 +162,14 @@ class ObjectClient:
         type_meta = {"apiVersion": resource.api_version, "kind": resource.kind}
         return [{**type_meta, **item} for item in listing.get("items") or ()]
 
-    async def patch(self, reference: str, patch: Obj, namespace: str, subresource: str) -> Obj:
+    async def patch(self, reference: str, patch: Obj, namespace: str, subresource: str, validate: bool = True) -> Obj:
         """Applies a JSON merge patch (RFC 7396) to an object such as `deployment/web`, or to its subresource, and
         returns the result.
         """
         path = await self._path(reference, namespace)
-        return await self._client.patch(f"{path}/{subresource}" if subresource else path, patch, MERGE_PATCH)
+        if subresource:
+            path += f"/{subresource}"
+        return await self._client.patch(path, patch, MERGE_PATCH, _field_validation(validate))
 
     async def delete(self, reference: str, namespace: str) -> None:
         await self._client.delete(await self._path(reference, namespace))
@@ -191,6 +195,35 @@ class ObjectClient:
         except TimeoutError:
             pass
         return current
+
+    async def record_states(self, reference: str, namespace: str, duration: float) -> list[tuple[float, Obj | None]]:
+        """Watches an object for `duration` seconds, and returns each state with the seconds after which it was seen.
+
+        The first is the state at the start. None means that the object does not exist.
+        """
+        if duration <= 0:
+            raise InvalidRequestError(f"duration: {duration:g} is not a positive number of seconds")
+        if reference.count("/") > 1:
+            raise InvalidRequestError(f"{reference!r} is a subresource, which cannot be watched")
+        collection, _, name = (await self._path(reference, namespace)).rpartition("/")
+        query = {"fieldSelector": f"metadata.name={name}"}
+        query["resourceVersion"] = (await self._client.get(collection, query))["metadata"]["resourceVersion"]
+        states = [(0.0, await self.get(reference, namespace))]
+        loop = asyncio.get_running_loop()
+        start = loop.time()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(duration) as period:
+                while True:  # the server ends each watch after some minutes
+                    async for event in self._client.watch(collection, query):
+                        obj = json.loads(event.object)
+                        if event.type == "ERROR":
+                            raise InvalidRequestError(f"changes of {reference} were missed: {obj.get('message')}")
+                        query["resourceVersion"] = obj["metadata"]["resourceVersion"]
+                        states.append((loop.time() - start, None if event.type == "DELETED" else obj))
+                    await asyncio.sleep(POLL_SECONDS)
+        if not period.expired():
+            raise InvalidRequestError(f"the watch of {reference} has timed out")
+        return states
 
     # Names
 
@@ -264,6 +297,11 @@ def parse_manifests(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
             manifest["items"] if str(manifest.get("kind", "")).endswith("List") and "items" in manifest else [manifest]
         )
     ]
+
+
+def _field_validation(validate: bool) -> dict[str, str]:
+    """Returns the query parameter that kubectl sends for --validate=true or false."""
+    return {"fieldValidation": "Strict" if validate else "Ignore"}
 
 
 def _namespace(obj: Obj, default: str) -> str:

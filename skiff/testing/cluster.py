@@ -1,7 +1,6 @@
 """The object that a test gets from the fixture `cluster`: short synchronous calls to one cluster."""
 
 import asyncio
-import base64
 import contextlib
 import functools
 import inspect
@@ -14,17 +13,18 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from skiff.testing import operators, rbac
 from skiff.testing.control_connection import ClusterError as ClusterError
 from skiff.testing.control_connection import ControlConnection
 from skiff.testing.entrypoints import Entrypoint
 from skiff.testing.fork_server import ForkServer
-from skiff.testing.kubeconfig import copy_kubeconfig, write_kubeconfig
+from skiff.testing.kubeconfig import certificate_user, copy_kubeconfig, to_base64, write_kubeconfig
 from skiff.testing.local_runtime import LocalRuntime
+from skiff.testing.objects import assert_all_satisfy, describe_condition, read_manifest, satisfies
 from skiff.testing.objects import is_met as is_met
-from skiff.testing.objects import read_manifest, satisfies
+from skiff.testing.recorded_request import RecordedRequest as RecordedRequest
 from skiff.testing.snapshot import Snapshot, copy_volumes
 from skiff.testing.trace import Trace
 
@@ -32,30 +32,11 @@ Obj = dict[str, Any]
 #: Default timeouts of `wait` and `wait_until_idle`, in seconds.
 WAIT_TIMEOUT = 30.0
 IDLE_TIMEOUT = 120.0
+#: The default `quiet_period` of `wait_until_idle`, in seconds. After an event, kopf waits 0.1 s for more.
+QUIET_PERIOD = 0.3
 #: `wait` checks this often, in seconds, whether an operator has failed.
 WAIT_SLICE = 0.5
 _NEEDS_CONTAINERS = "this needs real containers: use @pytest.mark.skiff_containers or pytest --skiff-containers"
-
-
-class RecordedRequest(NamedTuple):
-    """An API request of an external client, as `Cluster.recorded_requests` returns it."""
-
-    user_agent: str
-    #: The API verb, such as "list" or "patch".
-    verb: str
-    #: With API group and subresource, such as "deployments.apps" or "pods/status".
-    resource: str
-    namespace: str
-    name: str
-    #: The HTTP status of the response; 0 if there was none.
-    code: int
-    #: Whether the request modified any object.
-    changed: bool
-
-    @property
-    def is_write(self) -> bool:
-        """Whether the verb is one that can modify objects."""
-        return self.verb not in ("get", "list", "watch")
 
 
 class AsyncCluster:
@@ -153,11 +134,8 @@ class Cluster:
             self.tls_key_file = directory / "tls.key"
             self.tls_cert_file.write_text(credentials["server.crt"])
             self.tls_key_file.write_text(credentials["server.key"])
-        self.ca_bundle = _base64(credentials["ca.crt"])
-        admin = {
-            "client-certificate-data": _base64(credentials["admin.crt"]),
-            "client-key-data": _base64(credentials["admin.key"]),
-        }
+        self.ca_bundle = to_base64(credentials["ca.crt"])
+        admin = certificate_user(credentials["admin.crt"], credentials["admin.key"])
         write_kubeconfig(self.kubeconfig, self.server, self.ca_bundle, admin, "default")
 
     def close(self) -> None:
@@ -174,7 +152,8 @@ class Cluster:
         """
         for operator in self._operators:
             operator.wait_until_started(timeout)
-        return Snapshot(self._call("snapshot", timeout=timeout), self.namespace, self._runtime)
+        address = self._call("snapshot", timeout=timeout, quiet_period=QUIET_PERIOD)
+        return Snapshot(address, self.namespace, self._runtime)
 
     # Objects
 
@@ -183,16 +162,19 @@ class Cluster:
 
         Each manifest is a dict, YAML or JSON text, or the path of a file or directory (searched recursively). On
         return, new CRDs are served and new Namespaces have their default ServiceAccount.
+
+        Server-side apply always rejects unknown fields; `create` can drop them instead.
         """
         objects = [source for manifest in manifests for source in read_manifest(manifest)]
         return self._call("apply", objects=objects, namespace=self.namespace)
 
-    def create(self, manifest: str | Obj) -> Obj:
+    def create(self, manifest: str | Obj, *, validate: bool = True) -> Obj:
         """Creates one object from a dict, or from YAML or JSON text, and returns it.
 
-        Raises ClusterError with the reason "AlreadyExists" if the name is taken.
+        Raises ClusterError with the reason "AlreadyExists" if the name is taken. As with kubectl, an unknown field is
+        an error too, unless you pass `validate=False`, which drops it.
         """
-        return self._call("create", obj=manifest, namespace=self.namespace)
+        return self._call("create", obj=manifest, namespace=self.namespace, validate=validate)
 
     def get(self, resource: str, namespace: str = "") -> Obj | None:
         """Returns an object, or None if it does not exist: `get("deployment/web")`."""
@@ -238,10 +220,15 @@ class Cluster:
         arguments = {"source": source, "destination": destination, "protocol": protocol}
         return Trace(**self._call("trace", **arguments, namespace=namespace or self.namespace))
 
-    def patch(self, resource: str, patch: Obj, subresource: str = "", namespace: str = "") -> Obj:
-        """Applies a JSON merge patch (RFC 7396) to an object or its "status" or "scale", and returns the result."""
-        namespace = namespace or self.namespace
-        return self._call("patch", reference=resource, patch=patch, namespace=namespace, subresource=subresource)
+    def patch(
+        self, resource: str, patch: Obj, subresource: str = "", namespace: str = "", *, validate: bool = True
+    ) -> Obj:
+        """Applies a JSON merge patch (RFC 7396) to an object or its "status" or "scale", and returns the result.
+
+        An unknown field raises ClusterError, unless you pass `validate=False`, which drops it.
+        """
+        arguments = {"reference": resource, "namespace": namespace or self.namespace, "subresource": subresource}
+        return self._call("patch", **arguments, patch=patch, validate=validate)
 
     def delete(self, resource: str, namespace: str = "") -> None:
         """Deletes an object.
@@ -274,9 +261,7 @@ class Cluster:
                 status = json.dumps(obj.get("status"), indent=2) if obj else "there is no such object"
                 if asyncio._get_running_loop():
                     status += "; this call blocked the test's event loop: use await cluster.async_.wait(…)"
-                predicate = getattr(condition, "__name__", "the predicate")
-                expected = condition if isinstance(condition, str) else f"accepted by {predicate}"
-                message = f"{resource} is not {expected} after {timeout:g} s; its status: {status}"
+                message = f"{resource} is not {describe_condition(condition)} after {timeout:g} s; its status: {status}"
                 problems = self._problems(resource, namespace)
                 raise AssertionError(f"{message}\n{problems}{self._denials()}".rstrip())
             since = obj["metadata"]["resourceVersion"] if obj else ""
@@ -284,19 +269,43 @@ class Cluster:
             obj = self._call("wait_for_change", reference=resource, namespace=namespace, since=since, timeout=step)
         return obj
 
-    def wait_until_idle(self, timeout: float = IDLE_TIMEOUT) -> None:
-        """Waits until controllers, scheduler and nodes have no work due, and no client has sent a request for 0.3 s.
+    def assert_holds(
+        self, resource: str, condition: str | Callable[[Obj], Any], duration: float, namespace: str = ""
+    ) -> None:
+        """Asserts that an object meets a condition now and for `duration` seconds, like Gomega's `Consistently`.
 
-        Call it before asserting that something has not happened. After `timeout` seconds, raises a ClusterError that
-        names the busiest clients. It also waits for init containers and Job containers of registered images, up to
-        30 s from their start, as does `advance_clock`.
+        `condition` is as for `wait`; with "deleted", the object must not exist. The period is in real time. It begins
+        when each operator of `run_operator` has started a watch, or at once with real containers. Every version of the
+        object is checked, so even a change that is undone at once fails.
+
+        When the period is over, raises AssertionError with the first version that failed, or an operator's error.
+        """
+        if asyncio._get_running_loop():  # an operator on this loop could do nothing, so the assertion would always pass
+            raise ClusterError("this call would block the test's event loop: use await cluster.async_.assert_holds(…)")
+        for operator in self._operators:
+            operator.wait_until_started(IDLE_TIMEOUT)
+        namespace = namespace or self.namespace
+        states = self._call("record_states", reference=resource, namespace=namespace, duration=duration)
+        for operator in self._operators:
+            operator.check()
+        assert_all_satisfy(resource, states, condition)
+
+    def wait_until_idle(self, timeout: float = IDLE_TIMEOUT, *, quiet_period: float = QUIET_PERIOD) -> None:
+        """Waits until controllers, scheduler and nodes have no work due, and clients have gone silent.
+
+        Clients are silent if none has sent a request, or got a response or an event, for `quiet_period` seconds (0.3).
+        **That does not prove that an operator is idle**: a handler that computes, sleeps or calls another service is
+        silent too. Use `wait` for what an operator should do, and `assert_holds` for what it should not do.
+
+        After `timeout` seconds, raises a ClusterError that names the busiest clients. It also waits for init containers
+        and Job containers of registered images, up to 30 s from their start, as does `advance_clock`.
 
         It first waits until each operator of `run_operator` has started a watch, or for 30 s if one sends only other
         requests. Raises the error of an operator that has failed, or has exited without any request.
         """
         for operator in self._operators:
             operator.wait_until_started(timeout)
-        self._call("wait_until_idle", timeout=timeout)
+        self._call("wait_until_idle", timeout=timeout, quiet_period=quiet_period)
         for operator in self._operators:
             operator.check()
 
@@ -584,7 +593,3 @@ class Cluster:
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
         return self._control.call(method, arguments)
-
-
-def _base64(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()

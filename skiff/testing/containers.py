@@ -93,7 +93,7 @@ class ContainerCluster(Cluster):
             raise ClusterError(f"skiff {' '.join(arguments)} failed:\n{result.stderr}")
 
     def _track_operator(self, kubeconfig: Path, in_thread: bool) -> tuple[Path, Progress]:
-        return kubeconfig, lambda: _reject("wait_until_idle or snapshot")
+        return kubeconfig, lambda: (True, True)  # its requests are not recorded, so it counts as started
 
     def _denials(self) -> str:
         return ""

@@ -1,5 +1,6 @@
 """Writes kubeconfigs, and points this process's Kubernetes clients at one."""
 
+import base64
 import contextlib
 import json
 import os
@@ -78,3 +79,12 @@ def _restore_kopf_login(kopf: ModuleType) -> None:
         for handler in type(registry)()._activities.get_all_handlers():
             if handler.id not in present:
                 registry._activities.append(handler)
+
+
+def certificate_user(certificate: str, key: str) -> dict[str, str]:
+    """Returns a kubeconfig's `user` for a client certificate and its key in PEM."""
+    return {"client-certificate-data": to_base64(certificate), "client-key-data": to_base64(key)}
+
+
+def to_base64(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()

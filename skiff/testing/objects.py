@@ -1,6 +1,7 @@
 """Reads manifests, and evaluates the conditions of objects."""
 
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,31 @@ def satisfies(obj: Obj | None, condition: str | Callable[[Obj], Any]) -> bool:
     if condition == "deleted":
         return obj is None
     return obj is not None and (is_met(obj, condition) if isinstance(condition, str) else bool(condition(obj)))
+
+
+def describe_condition(condition: str | Callable[[Obj], Any]) -> str:
+    """Returns the words that follow "is not" in a failure."""
+    if isinstance(condition, str):
+        return condition
+    return f"accepted by {getattr(condition, '__name__', 'the predicate')}"
+
+
+def assert_all_satisfy(
+    resource: str, states: Iterable[tuple[float, Obj | None]], condition: str | Callable[[Obj], Any]
+) -> None:
+    """Raises AssertionError for the first state of an object that fails a condition. Each has its time in seconds."""
+    for seconds, obj in states:
+        if not satisfies(obj, condition):
+            expected = describe_condition(condition)
+            raise AssertionError(f"{resource} was not {expected} after {seconds:.1f} s: {_format_object(obj)}")
+
+
+def _format_object(obj: Obj | None) -> str:
+    """Returns an object as JSON for a failure, without its managedFields."""
+    if obj is None:
+        return "there is no such object"
+    metadata = {key: value for key, value in obj["metadata"].items() if key != "managedFields"}
+    return json.dumps({**obj, "metadata": metadata}, indent=2)
 
 
 def is_met(obj: Obj, name: str, value: str = "true") -> bool:

@@ -1,18 +1,79 @@
 #!/usr/bin/env bash
-# Measures the time from a clone on a bare Debian to a running cluster and its first ready pods, then removes the
-# cluster. `make test SUITE=first-pod` runs it on a newly installed Debian, as `make test SUITE=fresh` does before the suites.
+# Runs the commands of README's quick start as they are written there, as an ordinary user with sudo and no kubectl.
+# It adds that user, so only fresh-machine.sh may run it: `make test SUITE=first-pod`, or `SUITE=fresh` before the suites.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+[[ -n ${FRESH_MACHINE:-} ]] || { echo "run: make test SUITE=first-pod" >&2; exit 2; }
 
+fail() { echo "first-pod: $*" >&2; exit 1; }
 seconds() { awk -v begin="$begin" -v end="$EPOCHREALTIME" 'BEGIN { printf "%.0f s", end - begin }'; }
+as_reader() { runuser --login reader --command "cd skiff && set -eo pipefail && $1"; }
 
+# Prints the lines of README's code blocks, from the one that begins with $1 to the one that begins with $2.
+readme() { awk '/^```/ { inside = !inside; next } inside' README.md | sed -n "/^$1/,\$ { p; /^$2/q }"; }
+
+# Runs a command, and keeps its output in $output.
+run() {
+  echo "\$ $1"
+  as_reader "$1" </dev/null 2>&1 | tee "$output" || fail "this command has failed: $1"
+}
+expect() { grep -qE "$1" "$output" || fail "the output has no line like: $1"; }
+
+# The command runs until Ctrl-C, and its token is valid meanwhile.
+run_dashboard() {
+  local url token
+  echo "\$ $1"
+  as_reader "$1" </dev/null >"$output" 2>&1 &
+  until grep -q Ctrl-C "$output"; do
+    kill -0 $! && ((SECONDS < 3600)) || fail "$(cat "$output")"
+    sleep 1
+  done
+  url=$(grep -o 'https://[^ ]*' "$output") token=$(sed -n 3p "$output")
+  curl -fsSk -o /dev/null "$url"
+  curl -fsSk -o /dev/null -H "Authorization: Bearer $token" "${url%/ui/}/api/v1/nodes"
+  kill -INT "$(pgrep --parent "$(pgrep --ns $$ --nslist mnt --exact sudo)")"
+  wait $!
+}
+
+apt-get update -qq
+DEBIAN_FRONTEND=noninteractive apt-get install -qqy --no-install-recommends sudo >/dev/null
+id reader &>/dev/null || useradd --create-home --shell /bin/bash reader
+echo "reader ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/reader
+printf '[global]\ncert = %s\n' "$PIP_CERT" >/etc/pip.conf # sudo drops the variable
+rm -rf --one-file-system ~reader/skiff
+git clone -q . ~reader/skiff
+chown -R reader: ~reader/skiff
+output=$(mktemp)
+if as_reader "command -v kubectl"; then fail "this host has a kubectl"; fi
+
+mapfile -t commands < <(readme "sudo make up" "sudo skiff dashboard")
+[[ ${commands[-1]} == "sudo skiff dashboard"* ]] || fail "README's quick start no longer ends with the dashboard"
+trap '~reader/skiff/.venv/bin/skiff delete --yes' EXIT
 begin=$EPOCHREALTIME
-make up
-trap '.venv/bin/skiff delete --yes' EXIT
-up=$(seconds)
-.venv/bin/skiffctl apply -f deploy/samples/hello.yaml
-if ! .venv/bin/skiffctl rollout status deployment/hello --timeout=300s; then
-  .venv/bin/skiffctl why deployment/hello
-  exit 1
-fi
-echo "first-pod: a cluster $up after 'make up' began, its first pods ready after $(seconds)"
+for command in "${commands[@]}"; do
+  if [[ $command == "sudo skiff dashboard"* ]]; then run_dashboard "$command"; else run "$command"; fi
+  case $command in
+    "sudo make up"*) up=$(seconds) suggested=$(sed -n '/ Try:$/,$ s/^  //p' "$output") ;;
+    "kubectl get nodes"*) expect ' Ready ' ;;
+    "kubectl rollout status"*) ready=$(seconds) ;;
+    curl*) expect '^hello from hello-' ;;
+  esac
+done
+
+echo "first-pod: what 'make up' has suggested"
+while read -r command; do run "$command"; done <<<"${suggested:?}"
+run "kubectl version"
+expect "^This is skiffctl"
+run "sudo skiff logs kube-apiserver --lines=1"
+
+echo "first-pod: README's recipe for curl"
+run "$(readme TOKEN= curl)"
+expect '"/healthz"'
+
+echo "first-pod: stop and uninstall"
+run "sudo make down"
+run "echo y | sudo skiff delete"
+trap - EXIT
+run "sudo make unlink"
+if as_reader "command -v kubectl skiff skiffctl"; then fail "a command is left"; fi
+echo "first-pod: a cluster $up after 'make up' began, its first pods ready after $ready"

@@ -29,8 +29,8 @@ if [[ ! -e $root/skiff ]]; then
 fi
 git -C "$root/skiff" fetch -q "$PWD" HEAD
 git -C "$root/skiff" reset -q --hard FETCH_HEAD
-# README asks for kubectl, which Debian may not be able to download here.
-if [[ -x .venv/kubectl/kubectl ]]; then cp .venv/kubectl/kubectl "$root/usr/local/bin/"; fi
+# The suites need kubectl, which Debian may not be able to download here. Logins and sudo do not find it there.
+if [[ -x .venv/kubectl/kubectl ]]; then install -D .venv/kubectl/kubectl "$root/opt/kubectl/kubectl"; fi
 cp -L /etc/resolv.conf /etc/hosts "$root/etc/"
 cp -L /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/host.crt" # The network may use private CAs.
 
@@ -48,6 +48,6 @@ unshare --mount --propagation private bash -euc '
   pivot_root . before
   umount -l /before
   cd /skiff
-  exec env -i HOME=/root LANG=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-    PIP_CERT=/etc/ssl/certs/host.crt bash -c "$command"
+  exec env -i HOME=/root LANG=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/kubectl \
+    FRESH_MACHINE=1 PIP_CERT=/etc/ssl/certs/host.crt bash -c "$command"
 '

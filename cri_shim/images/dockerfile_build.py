@@ -40,6 +40,7 @@ MAX_DISK_USAGE = 0.8
 #: The build cache is also discarded when it exceeds either of these: bytes, and a fraction of its filesystem.
 MAX_CACHE_BYTES = 10 * 2**30
 MAX_CACHE_FRACTION = 0.1
+INSTALL_BUILDAH = "sudo apt-get install buildah"
 #: Where buildah looks for netavark by default.
 _HELPER_DIRECTORIES = ("/usr/local/libexec/podman", "/usr/local/lib/podman", "/usr/libexec/podman", "/usr/lib/podman")
 
@@ -52,7 +53,7 @@ def find_buildah() -> str:
     """Returns the path of the buildah in skiff's package, or else of the host's. Raises ImageBuildError."""
     if path := shutil.which("buildah", path=f"{sys.prefix}/bin") or shutil.which("buildah"):
         return path
-    raise ImageBuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
+    raise ImageBuildError(f"this needs buildah; on Debian or Ubuntu, run `{INSTALL_BUILDAH}`")
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,9 @@ from skiff.compose.deploy import WRITABLE_LAYER, Deployer
 from skiff.compose.documents import WORKLOADS, to_yaml
 from skiff.compose.lifecycle import UpOptions, print_warnings
 from skiff.compose.objects import ProjectObjects, is_running
+from skiff.compose.prerequisites import load_checked
 from skiff.compose.project import Project, Selection, load
+from skiff.ctl.kubectl_wrapper import client_command
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.session import Session, parse_seconds
 from skiff.errors import CommandError
@@ -133,7 +135,7 @@ def up(
         return load(selection, services, dependencies=not flags["no_deps"])
 
     cluster = target.select(state_dir)
-    project = reload()
+    project = load_checked(reload, cluster, builds=not flags["dry_run"])
     named = services or tuple(project.services)
     options = UpOptions(
         dry_run=flags["dry_run"],
@@ -148,12 +150,19 @@ def up(
             await develop.Watcher(session, objects, cluster, selection).run(options)
         await lifecycle.up(objects, cluster, options)
         if not options.dry_run:
-            prefix = f"KUBECONFIG={cluster.rootless.kubeconfig} " if cluster.rootless else ""
-            click.echo(f"\nSee the pods with `skiff compose ps`, or: {prefix}kubectl get pods -n {project.namespace}")
+            _print_next_steps(selection, state_dir, cluster, project.namespace)
 
     _check_before_start(reload, cluster)
     with suppress(*([KeyboardInterrupt] if flags["watch"] else [])):
         _change(project, cluster, timeout, run)
+
+
+def _print_next_steps(selection: Selection, state_dir: Path | None, cluster: target.Target, namespace: str) -> None:
+    state_flag = [f"--state-dir={state_dir}"] if state_dir else []
+    ps_command = shell_command("skiff compose", *selection.options, "ps", *state_flag)
+    kubeconfig_flag = [f"--kubeconfig={cluster.rootless.kubeconfig}"] if cluster.rootless else []
+    get_command = shell_command("", client_command(), *kubeconfig_flag, "get", "pods", "-n", namespace)
+    click.echo(f"\nSee the pods with `{ps_command}`, or: {get_command}")
 
 
 def _check_before_start(reload: Callable[[], Project], cluster: target.Target) -> None:
@@ -195,7 +204,7 @@ def down(
 def build(selection: Selection, /, services: tuple[str, ...], state_dir: Path | None, **flags: bool) -> None:
     """Build the images of SERVICES (default: all). `up` then restarts the services whose image has changed."""
     cluster = target.select(state_dir)
-    project = load(selection, services, dependencies=False)
+    project = load_checked(lambda: load(selection, services, dependencies=False), cluster, builds=True)
     project.errors.clear()  # those of secrets and configs, which only containers need
     built = {name: service for name, service in project.services.items() if "build" in service}
     project.model["services"] = {name: images.build_keys(service) for name, service in built.items()}
@@ -364,7 +373,7 @@ def run_command(selection: Selection, /, service: str, command: tuple[str, ...],
     As in Docker, only missing images are built, and dependencies that have completed run again.
     """
     cluster = target.select(options["state_dir"])
-    project = load(selection, [service], dependencies=not options["no_deps"])
+    project = load_checked(lambda: load(selection, [service], not options["no_deps"]), cluster, options["build"])
     definition = project.services[service]
     definition["ports"] = []
     definition["environment"] = definition.get("environment", {}) | _variables(options["env"])

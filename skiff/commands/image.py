@@ -72,8 +72,9 @@ def with_target(handler: Callable[..., None]) -> Callable[..., None]:
     @ENGINE
     @wraps(handler)
     def command(state_dir: Path, cluster: str | None, program: str | None, **options: Any) -> None:
+        builds = handler.__name__ == "build" and bool(options["arguments"])  # the toolbox image needs no builder
         try:
-            handler(image_targets.resolve(state_dir, cluster, program), **options)
+            handler(image_targets.resolve(state_dir, cluster, program, builds), **options)
         except RpcError as error:
             if error.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
                 fail(error.message)
@@ -241,6 +242,7 @@ def build(
     Without CONTEXT, builds the toolbox image from this host's busybox.
 
     For root's cluster without sudo, and for one from `skiff cluster create`, Docker or Podman builds the image instead.
+    With sudo, you need neither.
     """
     if not arguments:
         for tag in tags or [TOOLBOX_IMAGE]:

@@ -20,6 +20,7 @@ from component_base import subprocesses
 from component_base.portability import IS_LINUX
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from kubeclient.kubeconfig import KubeConfigError
+from skiff import image_builders, prerequisites
 from skiff.commands import rootless_dispatch
 from skiff.commands.cluster import engine_for
 from skiff.commands.conventions import fail, require_state_dir_access
@@ -89,8 +90,11 @@ class Target:
         return nullcontext(nodes)
 
 
-def resolve(state_dir: Path, cluster: str | None, program: str | None) -> Target:
-    """Returns the target for the flags --state-dir, --cluster and --engine and the user's current context."""
+def resolve(state_dir: Path, cluster: str | None, program: str | None, builds: bool = False) -> Target:
+    """Returns the target for the flags --state-dir, --cluster and --engine and the user's current context.
+
+    With `builds`, raises CommandError if an ordinary user cannot build a Dockerfile for root's node.
+    """
     source = click.get_current_context().get_parameter_source("state_dir")
     if cluster is not None and source is ParameterSource.COMMANDLINE:
         raise click.UsageError("pass either --cluster or --state-dir")
@@ -107,8 +111,14 @@ def resolve(state_dir: Path, cluster: str | None, program: str | None) -> Target
         return Target(state_dir, cluster, program or contexts.engine_of(cluster), is_local=False)
     if not IS_LINUX:
         fail("pass --cluster with a name from `skiff cluster list`")
-    if os.path.isdir(state_dir) and not os.access(state_dir, os.W_OK) and _has_host_context():
-        return Target(state_dir, None, program, is_local=False)
+    if os.path.isdir(state_dir) and not os.access(state_dir, os.W_OK):
+        has_context = _has_host_context()
+        if builds and has_context:
+            prerequisites.require(image_builders.problems_on_host(state_dir, program))
+        elif builds:
+            prerequisites.require(image_builders.needs_sudo())
+        if has_context:
+            return Target(state_dir, None, program, is_local=False)
     require_state_dir_access(state_dir, "image")
     return Target(state_dir, None, program, is_local=True)
 

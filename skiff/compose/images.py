@@ -14,9 +14,11 @@ from component_base.durability import write_private
 from component_base.suggested_commands import shell_command
 from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
 from skiff.compose.definition import PinnedPaths
+from skiff.compose.prerequisites import build_problems
 from skiff.compose.project import Project, limited
 from skiff.compose.target import Target
 from skiff.errors import CommandError
+from skiff.prerequisites import require
 
 
 def build_all(
@@ -36,6 +38,8 @@ def build_all(
     for name in project.start_order():
         if name in names and "build" in project.services[name]:
             groups.setdefault(json.dumps(project.services[name]["build"], sort_keys=True), []).append(name)
+    if groups:  # `skiff image` would suggest to repeat its own command line, not the user's
+        require(build_problems(target))
     for group in groups.values():
         report(f"building {', '.join(group)}")
         build = project.services[group[0]]["build"]

@@ -16,7 +16,10 @@ from typing import Any
 
 from apimachinery import Obj
 from component_base import subprocesses
+from component_base.processes import read_text_or_empty
+from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
+from skiff.prerequisites import PrerequisiteError, Problem
 
 #: The limit of a Secret or ConfigMap.
 MAX_FILE_BYTES = 1 << 20
@@ -205,18 +208,28 @@ def object_name(name: str) -> str:
 
 @functools.cache
 def _compose_command() -> list[str]:
-    found = ""
+    """Returns the command of Docker Compose 2 or newer. Raises PrerequisiteError."""
+    description = "Docker Compose 2 or newer reads the Compose files; it needs no Docker daemon"
     for command in (["docker-compose"], ["docker", "compose"]):
         if path := shutil.which(command[0]):
             result = subprocesses.run([*command, "version", "--short"], capture_output=True, text=True, check=False)
             if result.stdout.startswith("1."):
-                found = f" earlier in PATH than {path}, which is version {result.stdout.strip()}"
+                description += f". It must be earlier in PATH than {path}, which is version {result.stdout.strip()}"
             elif not result.returncode:
                 return command
-    raise CommandError(
-        f"reading Compose files needs Docker Compose 2 or newer{found}; install the package docker-compose (Debian 13, "
-        "conda-forge) or docker-compose-v2 (Ubuntu). No Docker daemon is needed"
-    )
+    install = install_compose_command(read_text_or_empty(Path("/etc/os-release")))
+    raise PrerequisiteError([Problem(description, install)])
+
+
+def install_compose_command(os_release: str) -> str:
+    """Returns the shell command that installs Docker Compose on a host with this os-release(5), without a daemon."""
+    # Debian 12 has version 1, and Ubuntu's package brings the daemon. Testing and unstable have no VERSION_ID.
+    version = re.search(r'^VERSION_ID="(\d+)"', os_release, re.MULTILINE)
+    if "ID=debian" in os_release.splitlines() and (version is None or int(version[1]) >= 13):
+        return "sudo apt-get install --no-install-recommends docker-compose"
+    url = f"https://github.com/docker/compose/releases/latest/download/docker-compose-linux-{os.uname().machine}"
+    download = shell_command("sudo curl -fL -o /usr/local/bin/docker-compose", url)
+    return f"{download} && sudo chmod 755 /usr/local/bin/docker-compose"
 
 
 def _config(options: Sequence[str], arguments: Sequence[str] = (), stdin: str = "") -> tuple[Obj, list[str]]:

@@ -6,13 +6,13 @@ import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 from component_base import subprocesses
 from component_base.processes import read_text_or_empty
 from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
 from skiff.node.host.executables import search_path
+from skiff.prerequisites import PrerequisiteError, Problem
 from skiff.rootless import cgroups
 
 #: The Debian package of each program.
@@ -31,13 +31,6 @@ SUBORDINATE_IDS = 65536
 MIN_KERNEL = (5, 11)
 
 
-class Problem(NamedTuple):
-    """Something that the host lacks, and the shell command that provides it."""
-
-    description: str
-    command: str
-
-
 def program(name: str) -> str:
     """Returns the path of one of PROGRAMS. Raises CommandError if it is not installed."""
     if path := shutil.which(name, path=search_path()):
@@ -48,6 +41,13 @@ def program(name: str) -> str:
 
 def require() -> None:
     """Raises one CommandError that lists everything that is missing."""
+    if problems := find_problems():
+        summary = "this host is not set up for containers without root. An administrator must run"
+        raise PrerequisiteError(problems, summary)
+
+
+def find_problems() -> list[Problem]:
+    """Returns everything that is missing. Raises CommandError if this user or kernel cannot have a rootless node."""
     uid = os.geteuid()
     if not uid:
         raise CommandError("a rootless cluster is for ordinary users; run this without sudo, or use `skiff up` as root")
@@ -58,9 +58,7 @@ def require() -> None:
     except KeyError:
         command = shell_command("sudo useradd -u", uid, "NAME")
         raise CommandError(f"UID {uid} has no account; an administrator can run `{command}`") from None
-    if problems := [*_missing_programs(), *inspect_host(Path("/"), user, uid)]:
-        steps = "".join(f"\n\n  # {description}\n  {command}" for description, command in problems)
-        raise CommandError(f"this host is not set up for containers without root. An administrator must run:{steps}")
+    return [*_missing_programs(), *inspect_host(Path("/"), user, uid)]
 
 
 def _missing_programs() -> Iterator[Problem]:

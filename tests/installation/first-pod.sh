@@ -12,10 +12,10 @@ as_reader() { runuser --login reader --command "cd skiff && set -eo pipefail && 
 # Prints the lines of README's code blocks, from the one that begins with $1 to the one that begins with $2.
 readme() { awk '/^```/ { inside = !inside; next } inside' README.md | sed -n "/^$1/,\$ { p; /^$2/q }"; }
 
-# Runs a command, and keeps its output in $output.
+# Runs a command, and keeps its stdout in $output.
 run() {
   echo "\$ $1"
-  as_reader "$1" </dev/null 2>&1 | tee "$output" || fail "this command has failed: $1"
+  as_reader "$1" </dev/null | tee "$output" || fail "this command has failed: $1"
 }
 expect() { grep -qE "$1" "$output" || fail "the output has no line like: $1"; }
 
@@ -62,7 +62,7 @@ done
 
 echo "first-pod: what 'make up' has suggested"
 while read -r command; do run "$command"; done <<<"${suggested:?}"
-run "kubectl version"
+run "kubectl version 2>&1"
 expect "^This is skiffctl"
 run "sudo skiff logs kube-apiserver --lines=1"
 

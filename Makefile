@@ -3,7 +3,6 @@ SHELL := /bin/bash
 PY    := .venv/bin/python
 LAB ?= workers
 ROOT := $(shell id -u)
-HOSTS ?= containers
 BINDIR ?= $(if $(filter 0,$(ROOT)),/usr/local/bin,$(HOME)/.local/bin)
 # The publisher, which `make release` writes into the documentation. CI sets it.
 REPOSITORY ?= OWNER/skiff
@@ -11,8 +10,6 @@ ADDRESS ?= https://github.com/$(REPOSITORY)
 IMAGE ?= ghcr.io/$(shell echo $(REPOSITORY) | tr A-Z a-z)
 PLATFORMS ?= amd64 arm64
 VERSION ?= $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-LAB_HOSTS = $(or $(if $(filter namespaces,$(HOSTS)),$(PY) -m tools.lab),$(if $(filter containers,$(HOSTS)),bash tools/lab/compose.sh),\
-	$(error HOSTS=$(HOSTS): say containers or namespaces))
 export WORKERS LAB_NET
 
 TARGETS := $(shell sed -nE 's/^([a-z][a-z -]*):([^=].*)?$$/\1/p' Makefile)
@@ -27,7 +24,7 @@ GATE_LIST = $(if $(BROKEN_VENV),python3,$(PY)) -m tools.gate
 
 help:                 ## list the targets
 	@$(call help_group,Common,$(HELP_COMMON))
-	@$(call help_group,Multi-node labs,$(filter lab-%,$(HELP_REST)))
+	@$(call help_group,Multi-node labs without Docker (with it: docker compose up -d --wait),$(filter lab-%,$(HELP_REST)))
 	@$(call help_group,Release,$(filter $(HELP_RELEASE),$(HELP_REST)))
 	@$(call help_group,Maintenance,$(filter-out $(HELP_RELEASE) lab-%,$(HELP_REST)))
 
@@ -95,17 +92,17 @@ bench-%:
 node-image: .venv/.runtime  ## build the node image for `skiff cluster create`; ENGINE=docker or podman
 	@bash deploy/images/build.sh $(ENGINE)
 
-lab-up: setup         ## start a multi-node lab: LAB=single, workers, stacked, external, full or etcd; WORKERS=n; HOSTS=containers or namespaces
-	@$(LAB_HOSTS) up $(LAB)
+lab-up: setup         ## start a lab in network namespaces: LAB=single, workers, stacked, external, full or etcd; WORKERS=n
+	@$(PY) -m tools.lab up $(LAB)
 
-lab-stop:             ## stop a lab of HOSTS=namespaces, which keeps its data; prints how to start it again
+lab-stop:             ## stop that lab and keep its data; prints how to start it again
 	@$(PY) -m tools.lab stop
 
-lab-shell:            ## a shell on HOST of a lab of HOSTS=namespaces
+lab-shell:            ## a shell on HOST of that lab
 	@$(PY) -m tools.lab shell $(HOST)
 
-lab-down:             ## remove the lab with its data
-	@$(LAB_HOSTS) down $(LAB)
+lab-down:             ## remove that lab with its data
+	@$(PY) -m tools.lab down
 
 CLIENT_TESTS := $(addprefix tests/integration/apiserver/test_,kubectl.py clients.py async_clients.py operators.py tools.py)
 compatibility: .venv/.ready      ## docs/compatibility.md from the results of tests with every kubectl of the machine and other clients

@@ -2,7 +2,7 @@
 # base.sh ARCH: writes a base image to stdout as a tar, for hosts that cannot pull one. It comes from
 # the same mirror as this host's own packages; the same packages give the same bytes.
 set -euo pipefail
-packages=apparmor,busybox-static,ca-certificates,containerd,containernetworking-plugins,etcd-server,haproxy,iproute2,iptables,mount,nano,nftables,openssl,procps,python3,python3-venv,rclone,restic,rsync,runc,wireguard-go,wireguard-tools,zstd
+packages=apparmor,busybox-static,ca-certificates,containerd,containernetworking-plugins,curl,etcd-client,etcd-server,haproxy,iproute2,iptables,kmod,mount,nano,nftables,openssl,procps,python3,python3-venv,rclone,restic,rsync,runc,tcpdump,wireguard-go,wireguard-tools,zstd
 
 fail() { echo "base: $1" >&2; exit 1; }
 command -v debootstrap >/dev/null || fail "debootstrap is missing; apt-get install debootstrap"

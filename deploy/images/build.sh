@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# build.sh [docker|podman]: builds the node image skiff.local/node from this clone, for `skiff cluster` and the labs.
+# build.sh [docker|podman]: builds the node image skiff.local/node from this clone, for `skiff cluster`.
 # LAB_BASE names the base image. The default is debian:bookworm-slim if it can be pulled, else one from debootstrap.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -48,8 +48,8 @@ build() {
   .venv/bin/python -m pip wheel -q --disable-pip-version-check --no-deps --no-build-isolation -w build/node . &&
     rm -rf build/lib build/bdist.*
   say "building $node_image on $base"
-  "$engine" build -q --network=host --build-arg "BASE=$base" -t "$node_image" -f deploy/images/node/Dockerfile . \
-    >"$work/build.log" 2>&1 || { tail -n 20 "$work/build.log" >&2; fail "the image was not built; see $work/build.log"; }
+  "$engine" build -q --network=host --build-arg "BASE=$base" --build-arg WHEEL=prebuilt -t "$node_image" \
+    -f deploy/images/node/Dockerfile . >"$work/build.log" 2>&1 || { tail -n 20 "$work/build.log" >&2; fail "the image was not built; see $work/build.log"; }
 }
 
 "$engine" info >/dev/null 2>&1 || fail "$engine does not respond; start it, or set ENGINE to docker or podman"

@@ -16,10 +16,13 @@ from typing import Any
 
 from apimachinery import Obj
 from component_base import subprocesses
+from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
 
 #: The limit of a Secret or ConfigMap.
 MAX_FILE_BYTES = 1 << 20
+#: Marks the services of the Compose lab, in deploy/lab/services.yaml.
+LAB_LABEL = "skiff.dev/lab"
 _DEFAULT_FILES = "compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"
 
 
@@ -234,6 +237,7 @@ def _config(options: Sequence[str], arguments: Sequence[str] = (), stdin: str = 
 def load(selection: Selection, services: Sequence[str] = (), dependencies: bool = True) -> Project:
     """Loads a project, or only `services` and their dependencies. Raises CommandError."""
     model, messages = _config(selection.options, services)
+    _reject_lab(model, selection)
     if services and not dependencies:
         model["services"] = {name: model["services"][name] for name in services}
     project = Project(model, warnings=messages, inactive=None, variables=_variables(selection, model))
@@ -248,6 +252,15 @@ def load(selection: Selection, services: Sequence[str] = (), dependencies: bool 
                 project.errors.append(f"{section}.{name}: {error}")
     project.nested_binds = find_nested_binds(project)
     return project
+
+
+def _reject_lab(model: Obj, selection: Selection) -> None:
+    """Raises CommandError for the Compose lab, whose services are themselves the nodes of a cluster."""
+    if any(LAB_LABEL in service.get("labels", {}) for service in model.get("services", {}).values()):
+        command = shell_command("docker compose", *selection.options, "up", "-d", "--wait")
+        raise CommandError(
+            f"this Compose file is for Docker: it is skiff's lab, whose containers are nodes. Start it with `{command}`"
+        )
 
 
 def find_nested_binds(project: Project) -> dict[str, tuple[str, str]]:

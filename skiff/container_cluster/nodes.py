@@ -1,4 +1,4 @@
-"""Turns running containers of the node image into a cluster, for `skiff cluster` and the Compose labs."""
+"""Turns running containers of the node image into a cluster, for `skiff cluster`."""
 
 import shlex
 from collections.abc import Callable, Sequence
@@ -8,7 +8,7 @@ import yaml
 
 from skiff.container_cluster.engine import Engine, EngineError
 
-#: Replaces `privileged` on engines that lack a capability, usually CAP_SYS_RESOURCE. The keys are those of Compose.
+#: Replaces `privileged` on engines that lack a capability, usually CAP_SYS_RESOURCE.
 UNPRIVILEGED_OPTIONS = {
     "cap_add": ["ALL"],
     "cap_drop": ["SYS_RESOURCE"],
@@ -43,26 +43,16 @@ def run_skiff(engine: Engine, container: str, *arguments: str, token: str = "") 
         raise EngineError(f"{container} has exited:\n  {engine.log_tail(container)}") from error
 
 
-def join(
-    engine: Engine,
-    first: str,
-    containers: Sequence[str],
-    report: Callable[[str], None],
-    *,
-    control_plane: bool = False,
-) -> None:
-    """Joins containers to the control-plane node `first`, as workers or as control-plane nodes without pods.
+def join(engine: Engine, first: str, containers: Sequence[str], report: Callable[[str], None]) -> None:
+    """Joins containers to the control-plane node `first`, as workers.
 
     Each node has passed the connectivity test of `skiff join` when this returns. Raises EngineError.
     """
     if not containers:
         return
-    token_flags = ["--control-plane"] if control_plane else []
-    _, *arguments = shlex.split(run_skiff(engine, first, "token", "create", "--ttl=1h", *token_flags))
+    _, *arguments = shlex.split(run_skiff(engine, first, "token", "create", "--ttl=1h"))
     token = arguments.pop(arguments.index("--token") + 1)
     arguments.remove("--token")
-    if control_plane:
-        arguments.append("--no-pods")
     for container in containers:
         try:
             run_skiff(engine, container, *arguments, token=token)

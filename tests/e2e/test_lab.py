@@ -1,7 +1,4 @@
-"""A lab as a user runs it. It takes minutes, so it only runs by `make test SUITE=lab LAB=… HOSTS=…`.
-
-In containers, which need the docker engine, it tests the image and the compose files too.
-"""
+"""A lab in network namespaces, as a user runs it: `make test SUITE=namespace-lab LAB=…`. tests/lab has Docker's."""
 
 from __future__ import annotations
 
@@ -22,8 +19,7 @@ from tests.support.hosts.host import Host
 from tools.lab import machine
 
 pytestmark = [pytest.mark.opt_in, pytest.mark.timeout(1500)]
-IN_NAMESPACES = os.environ.get("HOSTS") == "namespaces"
-SCRIPT = [sys.executable, "-m", "tools.lab"] if IN_NAMESPACES else [str(ROOT / "tools" / "lab" / "compose.sh")]
+SCRIPT = [sys.executable, "-m", "tools.lab"]
 LAB = os.environ.get("SKIFF_TEST_LAB", "workers")
 NODES = ("control-plane", "worker-1", "worker-2")
 #: Pods of the sample leave a lost node after seconds instead of the default five minutes.
@@ -66,9 +62,6 @@ class Lab:
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Lab]:
     need(os.geteuid() == 0, "the lab needs root")
-    if not IN_NAMESPACES:
-        engine = subprocess.run(["docker", "info"], capture_output=True, check=False)
-        need(engine.returncode == 0, "the docker engine does not answer")
     need(bool(kubectls()), "there is no kubectl on this machine")
     try:
         subprocess.run([*SCRIPT, "up", LAB], check=True, timeout=1200, cwd=ROOT)
@@ -77,32 +70,8 @@ def lab() -> Iterator[Lab]:
         subprocess.run([*SCRIPT, "down", LAB], check=True, timeout=300, cwd=ROOT)
 
 
-def container(node: str) -> str:
-    """Compose 1 joins the parts of container names with `_`, compose 2 with `-`."""
-    listed = subprocess.run(
-        ["docker", "ps", "-a", "--format", "{{.Names}}"], capture_output=True, text=True, check=True
-    )
-    names = listed.stdout.split()
-    return next(name for name in names if name in (f"skiff-{LAB}_{node}_1", f"skiff-{LAB}-{node}-1"))
-
-
 def host(node: str) -> Host:
     return next(host for host in machine.require_lab().hosts if host.name == node)
-
-
-def lose_power(node: str) -> None:
-    if IN_NAMESPACES:
-        host(node).lose_power()
-    else:
-        subprocess.run(["docker", "kill", container(node)], check=True, capture_output=True, timeout=60)
-
-
-def switch(node: str, on: bool) -> None:
-    if IN_NAMESPACES:
-        host(node).skiff(*(("up", "--no-kubeconfig") if on else ("down",)))
-    else:
-        command = ["docker", "start" if on else "stop", container(node)]
-        subprocess.run(command, check=True, capture_output=True, timeout=90)
 
 
 @pytest.mark.skipif(LAB != "full", reason="needs LAB=full")
@@ -119,8 +88,8 @@ def test_writes_survive_loss_of_control_plane_node_and_etcd_member(lab: Lab) -> 
 
     for number in range(20):
         if number == 10:
-            lose_power("cp-1")
-            lose_power("store-1")
+            host("cp-1").lose_power()
+            host("store-1").lose_power()
         eventually(write, "a write", 60)
     listed_names = lab.kubectl("get", "configmaps", "-o=name").split()
     assert {f"configmap/{name}" for name in written} <= set(listed_names)
@@ -146,7 +115,7 @@ def test_three_nodes_traffic_everywhere_and_a_lost_worker(lab: Lab) -> None:
         assert {line.split()[-1] for line in responses.splitlines()} == set(pods)
 
     began = time.monotonic()
-    switch("worker-2", on=False)
+    host("worker-2").skiff("down")
     left = {"control-plane", "worker-1"}
 
     def moved() -> bool:
@@ -155,11 +124,10 @@ def test_three_nodes_traffic_everywhere_and_a_lost_worker(lab: Lab) -> None:
 
     eventually(moved, "six ready pods on the nodes that are left", 120, pause=1)
     assert time.monotonic() - began < 150
-    switch("worker-2", on=True)
+    host("worker-2").skiff("up", "--no-kubeconfig")
     eventually(lambda: lab.ready_nodes() == set(NODES), "the return of the worker", 90, pause=1)
 
 
-@pytest.mark.skipif(not IN_NAMESPACES, reason="needs HOSTS=namespaces")
 def test_cluster_recovers_after_all_ips_change(lab: Lab) -> None:
     nodes = lab.ready_nodes()
     lab.kubectl("create", "configmap", "kept")

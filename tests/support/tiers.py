@@ -23,6 +23,7 @@ DIRECTORY_MARKERS = {
     "e2e/year": pytest.mark.opt_in("SKIFF_TEST_YEAR"),
     "integration/cri_shim": pytest.mark.slow,
     "integration/kubelet": pytest.mark.slow,
+    "lab": pytest.mark.opt_in("SKIFF_TEST_DOCKER_REFERENCE"),
     "networks": pytest.mark.opt_in,
     "portable": pytest.mark.opt_in,
     "registries": pytest.mark.opt_in,

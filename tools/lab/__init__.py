@@ -1,5 +1,5 @@
 """Labs: clusters of several hosts on one machine, to try them and to break them. `make lab-up` starts one.
 
-`installations.py` says which hosts an installation has. They are containers (`compose.sh`, `compose_file.py`) or,
-without Docker, network namespaces: `hosts.py` makes these, and `cluster.py` has them join as real hosts do.
+Its hosts are network namespaces, so it needs no Docker. `installations.py` says which hosts a topology has,
+`machine.py` makes them, and `cluster.py` has them join as real hosts do. For the lab in Docker, see compose.yaml.
 """

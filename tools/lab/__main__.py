@@ -1,6 +1,6 @@
 """`python -m tools.lab up LAB`, `stop`, `down`, `shell HOST`: a lab whose hosts are network namespaces, without Docker.
 
-`make lab-up HOSTS=namespaces` and the related targets call it.
+`make lab-up` and the related targets call it.
 """
 
 import argparse

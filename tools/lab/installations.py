@@ -1,8 +1,19 @@
-"""The installations that a lab can have. Containers and network namespaces make the same ones."""
+"""The topologies of a lab in network namespaces, which are those of the Compose files in deploy/lab."""
 
 import os
 from dataclasses import dataclass, replace
+from pathlib import Path
 
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+COMPOSE_FILES = {
+    "single": ROOT / "deploy/lab/single.yaml",
+    "workers": ROOT / "compose.yaml",
+    "stacked": ROOT / "deploy/lab/stacked.yaml",
+    "external": ROOT / "deploy/lab/external.yaml",
+    "full": ROOT / "deploy/lab/full.yaml",
+}
 #: The first three octets of all addresses.
 DEFAULT_NET = "10.91.7"
 #: Workers' last octets start at 100; this machine has 254.
@@ -22,14 +33,15 @@ class Installation:
     etcd_binary: str = "skiff"
 
 
-INSTALLATIONS = {
-    "single": Installation(workers=0),
-    "workers": Installation(),
-    "stacked": Installation(control_planes=3),
-    "external": Installation(control_planes=3, etcd_hosts=1, workers=1),
-    "full": Installation(control_planes=3, etcd_hosts=3),
-    "etcd": Installation(etcd_hosts=1, workers=1, etcd_binary="etcd"),
-}
+def _read_compose_file(path: Path) -> Installation:
+    """Counts the services of each role that start without a profile."""
+    services = yaml.safe_load(path.read_text())["services"]
+    roles = [name.rstrip("-0123456789") for name, service in services.items() if "profiles" not in service]
+    return Installation(roles.count("control-plane"), roles.count("etcd"), roles.count("worker"))
+
+
+INSTALLATIONS = {name: _read_compose_file(path) for name, path in COMPOSE_FILES.items()}
+INSTALLATIONS["etcd"] = Installation(etcd_hosts=1, workers=1, etcd_binary="etcd")
 
 
 def get_installation(name: str, workers: str = "") -> Installation:

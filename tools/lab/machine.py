@@ -22,7 +22,7 @@ STATE_DIR = Path("/var/lib/skiff-lab")
 RECORD_FILE = STATE_DIR / "lab.json"
 LOCK = Path("/run/skiff-lab.lock")
 KUBECONFIG = Path("build/lab/kubeconfig").absolute()
-DOWN_COMMAND = "`make lab-down HOSTS=namespaces`"
+DOWN_COMMAND = "`make lab-down`"
 
 
 class LabError(Exception):
@@ -52,7 +52,7 @@ def start_command() -> str:
     """What to type to start the lab that is there."""
     record = json.loads(RECORD_FILE.read_text())
     workers = f" WORKERS={record['workers']}" if record["workers"] else ""
-    return f"make lab-up HOSTS=namespaces LAB={record['lab']}{workers}"
+    return f"make lab-up LAB={record['lab']}{workers}"
 
 
 @contextmanager
@@ -106,7 +106,7 @@ The lab is up. Try:
   curl http://{node.address}:30080/
   {make} lab-shell HOST={node.name}     # a shell on that host: `skiff status`, `skiff down`, `ip route`
   {make} lab-stop                     # all hosts are off, and keep their disks
-  {make} lab-down HOSTS=namespaces    # deletes it""")
+  {make} lab-down    # deletes it""")
 
 
 def is_running() -> bool:
@@ -116,7 +116,7 @@ def is_running() -> bool:
 def require_lab() -> Lab:
     existing = load_lab()
     if existing is None:
-        raise LabError("there is no lab; `make lab-up HOSTS=namespaces` makes one")
+        raise LabError("there is no lab; `make lab-up` makes one")
     return existing[0]
 
 

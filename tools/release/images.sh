@@ -46,13 +46,13 @@ for short in $PLATFORMS; do
   directory=build/release/image-$short
   rm -rf "$directory"
   mkdir -p "$directory/build/node" "$directory/requirements"
-  git archive HEAD deploy/images/node requirements/runtime.txt .dockerignore | tar -x -C "$directory"
+  git archive HEAD deploy/images/node requirements/{build,runtime}.txt .dockerignore | tar -x -C "$directory"
   cp dist/skiff_cluster-"$version"-py3-none-any.whl "$directory/build/node"
   build/release-tools/bin/pip download -q --no-deps --only-binary=:all: --require-hashes --python-version=3.11 \
     --platform="manylinux_2_28_$machine" --platform="manylinux_2_17_$machine" --platform="manylinux2014_$machine" \
     -r requirements/runtime.txt -d "$directory/build/wheels"
   buildah bud -q --platform="linux/$short" --timestamp="$epoch" --layers=false --network=host \
-    --build-arg="BASE=$base" \
+    --build-arg="BASE=$base" --build-arg=WHEEL=prebuilt \
     -t "skiff.local/release:$version-$short" -f "$directory/deploy/images/node/Dockerfile" "$directory"
   build/release-tools/bin/python tools/release/archive.py "skiff.local/release:$version-$short" \
     "skiff.local/node:$version" "$archive" "$epoch"

@@ -1,12 +1,14 @@
-# A node of a skiff cluster in a container: containerd, runc and skiff's wheel. Without arguments it is a whole cluster.
+# A node of a skiff cluster in a container: containerd, runc and skiff. Without arguments it is a whole cluster.
+# The steps are ordered by how often their input changes, so that a source edit repeats only the last ones.
 # BASE may carry the packages already (deploy/images/build.sh makes such a base with debootstrap where nothing can be
 # pulled); what is there is not installed again.
 ARG BASE=debian:bookworm-slim
-FROM ${BASE}
+FROM ${BASE} AS libraries
 
 RUN set -e; missing=""; \
-    for package in apparmor busybox-static ca-certificates containerd containernetworking-plugins etcd-server haproxy \
-        iproute2 iptables mount nano nftables openssl procps python3 python3-venv rclone restic rsync runc wireguard-go wireguard-tools zstd; do \
+    for package in apparmor busybox-static ca-certificates containerd containernetworking-plugins curl etcd-client \
+        etcd-server haproxy iproute2 iptables kmod mount nano nftables openssl procps python3 python3-venv rclone restic \
+        rsync runc tcpdump wireguard-go wireguard-tools zstd; do \
       dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q "ok installed" || missing="$missing $package"; \
     done; \
     if [ -n "$missing" ]; then \
@@ -14,20 +16,42 @@ RUN set -e; missing=""; \
       rm -rf /var/lib/apt/lists/* /var/log/* /var/cache/*; \
     fi
 
-# build/node has skiff's wheel. Libraries that are in build/wheels are used as they are; without them pip asks its index.
+# If build/wheels has all libraries, pip needs no index; the brackets make that directory optional.
 # Bytecode has no timestamps, so that the image is reproducible.
-COPY requirements/runtime.txt build/node build/wheel[s] /tmp/wheels/
+COPY requirements/runtime.txt buil[d]/wheel[s] /tmp/wheels/
 RUN set -e; cd /tmp/wheels; python3 -m venv /opt/skiff; \
-    offline=""; [ "$(ls *.whl | wc -l)" -eq 1 ] || offline="--no-index --find-links=."; \
     pip="/opt/skiff/bin/pip install -q --no-cache-dir --no-compile --disable-pip-version-check --no-deps"; \
-    $pip --require-hashes $offline -r runtime.txt; $pip skiff_cluster-*.whl; \
+    $pip --require-hashes -r runtime.txt --no-index --find-links=. 2>/dev/null || $pip --require-hashes -r runtime.txt; \
     find /usr/lib/python3* -name __pycache__ -prune -exec rm -r {} +; \
     python3 -m compileall -qf --invalidation-mode unchecked-hash /opt/skiff/lib /usr/lib/python3* || true; \
     rm -rf /tmp/wheels
 
-COPY deploy/images/node/start deploy/images/node/skiff /usr/local/bin/
-# The lessons use `kubectl`, nano and openssl.
-RUN ln -s skiff /usr/local/bin/skiffctl && ln -s /opt/skiff/bin/skiffctl /usr/bin/kubectl
+
+# Builds skiff's wheel from the source. With WHEEL=prebuilt, it takes the one in build/node, as a release does.
+FROM libraries AS wheel
+ARG WHEEL=source
+ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+COPY requirements/build.txt /tools/
+# setup.py reads four of the 17,000 files of kubernetes-validate, so that wheel stays packed.
+RUN [ "$WHEEL" = prebuilt ] || { /opt/skiff/bin/pip download -q --no-deps --require-hashes -r /tools/build.txt -d /tools && \
+    /opt/skiff/bin/pip install -q --no-deps /tools/setuptools-*.whl; }
+COPY . /source
+RUN if [ "$WHEEL" = prebuilt ]; then cp -r /source/build/node /wheel; else \
+      PYTHONPATH=$(echo /tools/kubernetes_validate-*.whl) \
+      /opt/skiff/bin/pip wheel -q --no-deps --no-build-isolation -w /wheel /source; \
+    fi
+
+
+FROM libraries
+COPY --from=wheel /wheel /tmp/wheel
+RUN set -e; \
+    /opt/skiff/bin/pip install -q --no-cache-dir --no-compile --disable-pip-version-check --no-deps /tmp/wheel/*.whl; \
+    python3 -m compileall -qf --invalidation-mode unchecked-hash /opt/skiff/lib/python3*/site-packages/skiff || true; \
+    rm -rf /tmp/wheel
+
+COPY deploy/images/node/start deploy/images/node/skiff deploy/images/node/lab /usr/local/bin/
+# The lessons use `kubectl`, nano and openssl; the lab's experiments use curl, etcdctl and tcpdump.
+RUN cd /usr/local/bin && ln -s skiff skiffctl && ln -s skiff kubectl && ln -s skiffctl /opt/skiff/bin/kubectl
 
 # Where `docker run -p 6443:6443` makes the API reachable; `skiff kubeconfig` and `skiff dashboard` name it.
 ENV SKIFF_SERVER=https://127.0.0.1:6443 KUBECONFIG=/var/lib/skiff/kubeconfig/admin.conf

@@ -35,9 +35,19 @@ _INSTALL = """
 cp --sparse=always "$1" disk.img
 mount -o loop disk.img root
 cp -RP files/. root
-touch root/tmp/skiff.deb
-mount --bind "$2" root/tmp/skiff.deb
-chroot root dpkg --force-unsafe-io --install /tmp/skiff.deb >/dev/null
+if [ -n "$3" ]; then
+  mount -t tmpfs tmpfs root/run
+  mount --bind /dev root/dev
+  install -D /etc/resolv.conf root/run/systemd/resolve/stub-resolv.conf
+  chroot root apt-get -q update
+  export DEBIAN_FRONTEND=noninteractive
+  chroot root apt-get -qy --no-install-recommends -o Dpkg::Options::=--force-unsafe-io install $3
+fi >/dev/null
+if [ -n "$2" ]; then
+  touch root/tmp/skiff.deb
+  mount --bind "$2" root/tmp/skiff.deb
+  chroot root dpkg --force-unsafe-io --install /tmp/skiff.deb >/dev/null
+fi
 umount --recursive root
 """
 _SSH_CONFIG = """
@@ -75,6 +85,8 @@ class GuestSpec:
     memory_mib: int = 2048
     #: The installed .deb; see `derive_package`. `lan_hosts` defaults to revision 1 of this checkout.
     package: Path | None = None
+    #: Packages to install from Debian, beyond those of tests/vm/root.sh.
+    debian_packages: Sequence[str] = ()
     #: Directories of this machine that the guest has at the same paths.
     shared: Sequence[Path] = ()
     #: Keeps the disk after `close`. A later guest with this directory boots from it, and ignores `package`.
@@ -147,8 +159,8 @@ class Guest(Host):
             (staged / path).write_text(text)
         if kubectl := shutil.which(ROOT / ".venv/kubectl/kubectl") or shutil.which("kubectl"):
             subprocess.run(["install", "-D", kubectl, staged / "usr/local/bin/kubectl"], check=True)
-        assert self._spec.package
-        arguments = self._hypervisor.disk, self._spec.package.absolute()
+        package = self._spec.package.absolute() if self._spec.package else ""
+        arguments = self._hypervisor.disk, package, " ".join(self._spec.debian_packages)
         subprocess.run(["unshare", "--mount", "sh", "-ec", _INSTALL, "install", *arguments], cwd=self._work, check=True)
 
     def close(self) -> None:

@@ -1,63 +1,61 @@
-"""The labs' compose files are valid for both versions of compose, which are not installed everywhere."""
-
-from __future__ import annotations
+"""What the lab's Compose files and the node's Dockerfile must agree on. tests/lab runs them."""
 
 import re
-import subprocess
-import sys
-from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
-from tools.lab.installations import MAX_WORKERS, get_installation, host_octets
+from skiff.compose import project
+from skiff.errors import CommandError
+from tools.lab.installations import COMPOSE_FILES, MAX_WORKERS, ROOT, Installation, get_installation, host_octets
 
-ROOT = Path(__file__).resolve().parents[3]
-SCRIPT = ROOT / "tools" / "lab" / "compose.sh"
-#: The keys of a service in schema 3.8 of docker-compose 1.29 that compose v2 also has, as far as we use them.
-KNOWN = {
-    "image", "privileged", "restart", "stop_grace_period", "tmpfs", "command", "hostname", "environment", "ports",
-    "volumes", "networks", "cap_add", "cap_drop", "security_opt",
-}  # fmt: skip
-
-
-def compose_file(lab: str, workers: str = "", *flags: str) -> dict[str, Any]:
-    command = [sys.executable, "-m", "tools.lab.compose_file", lab, workers, *flags]
-    document: dict[str, Any] = yaml.safe_load(subprocess.run(command, capture_output=True, check=True, cwd=ROOT).stdout)
-    return document
-
-
-@pytest.mark.parametrize("lab", ["single", "workers", "stacked", "external", "full", "etcd"])
-@pytest.mark.parametrize("flags", [(), ("--unprivileged",)])
-def test_both_compose_generations_know_the_keys(lab: str, flags: tuple[str, ...]) -> None:
-    document = compose_file(lab, "", *flags)
-    assert document["version"] == "3.8"
-    services = document["services"]
-    for service in services.values():
-        assert set(service) <= KNOWN
-    assert len({service["networks"]["nodes"]["ipv4_address"] for service in services.values()}) == len(services)
-    assert sum("ports" in service for service in services.values()) == 1
+FILES: dict[str, Any] = {name: yaml.safe_load(path.read_text()) for name, path in COMPOSE_FILES.items()}
 
 
 @pytest.mark.parametrize(
-    ("lab", "workers", "names"),
-    [
-        ("single", "", ["control-plane"]),
-        ("workers", "3", ["control-plane", "worker-1", "worker-2", "worker-3"]),
-        ("stacked", "1", ["cp-1", "cp-2", "cp-3", "balancer", "worker-1"]),
-        ("external", "", ["cp-1", "cp-2", "cp-3", "store-1", "balancer", "worker-1"]),
-        ("full", "0", ["cp-1", "cp-2", "cp-3", "store-1", "store-2", "store-3", "balancer"]),
-        ("etcd", "0", ["control-plane", "store-1"]),
-    ],
+    ("name", "control_planes", "etcd_hosts", "workers"),
+    [("single", 1, 0, 0), ("workers", 1, 0, 2), ("stacked", 3, 0, 2), ("external", 3, 1, 1), ("full", 3, 3, 2)],
 )
-def test_lab_members(lab: str, workers: str, names: list[str]) -> None:
-    assert list(compose_file(lab, workers)["services"]) == names
+def test_topologies(name: str, control_planes: int, etcd_hosts: int, workers: int) -> None:
+    assert get_installation(name) == Installation(control_planes, etcd_hosts, workers)
 
 
-def test_external_etcd_gets_the_certificates_that_the_script_writes() -> None:
-    volumes = compose_file("full", "")["services"]["store-1"]["volumes"]
-    assert f"{ROOT}/build/lab/certificates:/certificates:ro" in volumes
+def test_topologies_share_no_project_and_no_subnet() -> None:
+    assert len({file["name"] for file in FILES.values()}) == len(FILES)
+    assert len({file["networks"]["default"]["ipam"]["config"][0]["subnet"] for file in FILES.values()}) == len(FILES)
+    for name, file in FILES.items():
+        assert file["services"]["setup"]["command"].split()[:2] == ["setup", name]
+
+
+@pytest.mark.parametrize("topology", FILES)
+def test_each_host_has_its_own_address_and_volume_and_only_the_credentials_of_its_role(topology: str) -> None:
+    hosts = {name: service for name, service in FILES[topology]["services"].items() if name != "setup"}
+    assert len({service["networks"]["default"]["ipv4_address"] for service in hosts.values()}) == len(hosts)
+    hosts.pop("balancer", None)
+    for name, service in hosts.items():
+        role = name.rstrip("-0123456789")
+        assert service["hostname"] == name
+        assert service["volumes"] == [f"{name}:/var/lib/skiff", f"{role}-credentials:/credentials:ro"]
+
+
+@pytest.mark.parametrize("topology", FILES)
+def test_all_topologies_publish_the_same_ports_on_loopback(topology: str) -> None:
+    ports = [port for service in FILES[topology]["services"].values() for port in service.get("ports", ())]
+    assert ports == FILES["workers"]["services"]["control-plane"]["ports"]
+    assert all(port.startswith("127.0.0.1:") for port in ports)
+
+
+def test_skiff_compose_says_that_the_lab_is_for_docker(monkeypatch: pytest.MonkeyPatch) -> None:
+    base = yaml.safe_load((ROOT / "deploy/lab/services.yaml").read_text())["services"]["base"]
+    monkeypatch.setattr(project, "_config", lambda *_: ({"services": {"worker-1": base}}, []))
+    with pytest.raises(CommandError, match=r"is for Docker.*`docker compose --profile=more up -d --wait`"):
+        project.load(project.Selection(profiles=["more"]))
+
+
+def test_the_build_context_has_all_packages() -> None:
+    packages = {f"!{path.parent.name}" for path in ROOT.glob("*/__init__.py")} - {"!tests", "!tools"}
+    assert packages <= set((ROOT / ".dockerignore").read_text().splitlines())
 
 
 def test_a_lab_has_no_more_workers_than_addresses() -> None:
@@ -66,18 +64,10 @@ def test_a_lab_has_no_more_workers_than_addresses() -> None:
         get_installation("workers", str(MAX_WORKERS + 1))
 
 
-def test_unprivileged_services_declare_requirements() -> None:
-    for service in compose_file("full", "", "--unprivileged")["services"].values():
-        assert service["privileged"] is False
-        assert (service["cap_add"], service["cap_drop"]) == (["ALL"], ["SYS_RESOURCE"])
-        # docker-compose 1.29 passes systempaths to the engine, which only accepts it from the docker client.
-        assert not any("systempaths" in option for option in service["security_opt"])
-
-
 def test_base_image_is_configurable() -> None:
     lines = (ROOT / "deploy" / "images" / "node" / "Dockerfile").read_text().splitlines()
     code = [line for line in lines if line and not line.startswith("#")]
-    assert code[:2] == ["ARG BASE=debian:bookworm-slim", "FROM ${BASE}"]
+    assert code[:2] == ["ARG BASE=debian:bookworm-slim", "FROM ${BASE} AS libraries"]
 
 
 def test_base_image_includes_required_packages() -> None:
@@ -88,13 +78,3 @@ def test_base_image_includes_required_packages() -> None:
     assert listed is not None
     assert expected is not None
     assert listed.group(1).split(",") == expected.group(1).replace("\\\n", " ").split()
-
-
-@pytest.mark.parametrize(
-    ("arguments", "sentence"),
-    [(["up", "huge"], "unknown lab 'huge'"), (["sideways", "small"], "usage: compose.sh")],
-)
-def test_script_rejects_unknown_arguments(arguments: list[str], sentence: str) -> None:
-    rejected = subprocess.run([SCRIPT, *arguments], capture_output=True, text=True, check=False)
-    assert rejected.returncode == 1
-    assert sentence in rejected.stderr

@@ -1,0 +1,78 @@
+# A Kubernetes lab in Docker: one control-plane node and two workers, each of them a container.
+#
+#   docker compose up -d --wait
+#   docker compose exec control-plane kubectl get nodes
+#
+# docs/lab.md has experiments, and deploy/lab has other topologies.
+name: skiff-lab
+
+services:
+  # Builds the image, checks that Docker has enough memory (in MiB), generates the credentials, and exits.
+  setup:
+    extends: {file: deploy/lab/services.yaml, service: setup}
+    command: setup workers 1536
+    volumes:
+      - control-plane-credentials:/credentials/control-plane
+      - worker-credentials:/credentials/worker
+
+  # Creates the cluster with `skiff up` and these flags. Other nodes can join at any time, since the token never expires.
+  control-plane:
+    extends: {file: deploy/lab/services.yaml, service: node}
+    hostname: control-plane
+    command: control-plane --token-file=/credentials/token --token-ttl=0 --apiserver-name=control-plane
+    depends_on:
+      setup: {condition: service_completed_successfully}
+    volumes: ["control-plane:/var/lib/skiff", "control-plane-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.1}.11"}}
+    ports: # on this machine's loopback address only
+      - 127.0.0.1:${LAB_API_PORT:-16443}:6443 # the API and the dashboard
+      - 127.0.0.1:${LAB_HTTP_PORT:-18080}:80 # Ingresses
+      - 127.0.0.1:${LAB_HTTPS_PORT:-18443}:443
+      - 127.0.0.1:${LAB_SAMPLE_PORT:-30080}:30080 # deploy/samples/hello.yaml
+
+  # Waits for the control plane, and runs `skiff join`. Its only credential is the worker token.
+  worker-1: &worker
+    extends: {file: deploy/lab/services.yaml, service: node}
+    hostname: worker-1
+    command: join --server=https://control-plane:6443 --token-file=/credentials/token
+    depends_on: [control-plane]
+    volumes: ["worker-1:/var/lib/skiff", "worker-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.1}.101"}}
+
+  worker-2:
+    <<: *worker
+    hostname: worker-2
+    volumes: ["worker-2:/var/lib/skiff", "worker-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.1}.102"}}
+
+  # These two start only with the profile: COMPOSE_PROFILES=more-workers, for example in the file .env.
+  worker-3:
+    <<: *worker
+    profiles: [more-workers]
+    hostname: worker-3
+    volumes: ["worker-3:/var/lib/skiff", "worker-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.1}.103"}}
+
+  worker-4:
+    <<: *worker
+    profiles: [more-workers]
+    hostname: worker-4
+    volumes: ["worker-4:/var/lib/skiff", "worker-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.1}.104"}}
+
+# `docker compose down` keeps these, and `down -v` deletes them.
+volumes:
+  control-plane-credentials:
+  worker-credentials:
+  control-plane:
+  worker-1:
+  worker-2:
+  worker-3:
+  worker-4:
+
+# Nodes have fixed addresses, as servers do. Set LAB_NET if you already use this subnet.
+networks:
+  default:
+    ipam:
+      config:
+        - subnet: ${LAB_NET:-10.91.1}.0/24

@@ -1,0 +1,111 @@
+# Three control-plane nodes with one etcd member. The cluster survives the loss of any node, but not that of etcd.
+#
+#   docker compose -f deploy/lab/external.yaml up -d --wait
+#
+# docs/lab.md has a drawing and experiments.
+name: skiff-lab-external
+
+services:
+  # Builds the image, checks that Docker has enough memory (in MiB), generates the credentials, and exits.
+  setup:
+    extends: {file: services.yaml, service: setup}
+    command: setup external 2560 ${LAB_NET:-10.91.3}.21
+    volumes:
+      - control-plane-credentials:/credentials/control-plane
+      - worker-credentials:/credentials/worker
+      - etcd-credentials:/credentials/etcd
+
+  etcd-1:
+    extends: {file: services.yaml, service: etcd}
+    hostname: etcd-1
+    environment:
+      ETCD_INITIAL_CLUSTER: etcd-1=https://${LAB_NET:-10.91.3}.21:2380
+    depends_on:
+      setup: {condition: service_completed_successfully}
+    volumes: ["etcd-1:/var/lib/skiff", "etcd-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.21"}}
+
+  # Creates the cluster with `skiff up` and these flags. Other nodes can join at any time, since the token never expires.
+  control-plane:
+    extends: {file: services.yaml, service: node}
+    hostname: control-plane
+    command: >-
+      control-plane --token-file=/credentials/token --token-ttl=0 --apiserver-name=control-plane --accept-control-plane
+      --etcd-certificates=/credentials/etcd
+      --etcd-servers=https://${LAB_NET:-10.91.3}.21:2379
+    depends_on:
+      setup: {condition: service_completed_successfully}
+      etcd-1: {condition: service_healthy}
+    volumes: ["control-plane:/var/lib/skiff", "control-plane-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.11"}}
+
+  # Joins with the server token, with which it may fetch the cluster's keys.
+  control-plane-2: &control-plane
+    extends: {file: services.yaml, service: node}
+    hostname: control-plane-2
+    command: join --control-plane --server=https://control-plane:6443 --token-file=/credentials/token
+    depends_on: [control-plane]
+    volumes: ["control-plane-2:/var/lib/skiff", "control-plane-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.12"}}
+
+  control-plane-3:
+    <<: *control-plane
+    hostname: control-plane-3
+    volumes: ["control-plane-3:/var/lib/skiff", "control-plane-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.13"}}
+
+  balancer:
+    extends: {file: services.yaml, service: balancer}
+    command: balancer ${LAB_NET:-10.91.3}.11 ${LAB_NET:-10.91.3}.12 ${LAB_NET:-10.91.3}.13
+    depends_on:
+      setup: {condition: service_completed_successfully}
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.30"}}
+    ports: # on this machine's loopback address only
+      - 127.0.0.1:${LAB_API_PORT:-16443}:6443 # the API and the dashboard
+      - 127.0.0.1:${LAB_HTTP_PORT:-18080}:80 # Ingresses
+      - 127.0.0.1:${LAB_HTTPS_PORT:-18443}:443
+      - 127.0.0.1:${LAB_SAMPLE_PORT:-30080}:30080 # deploy/samples/hello.yaml
+
+  # Waits for the control plane, and runs `skiff join`. Its only credential is the worker token.
+  worker-1: &worker
+    extends: {file: services.yaml, service: node}
+    hostname: worker-1
+    command: join --server=https://control-plane:6443 --token-file=/credentials/token
+    depends_on: [control-plane]
+    volumes: ["worker-1:/var/lib/skiff", "worker-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.101"}}
+
+  # These two start only with the profile: COMPOSE_PROFILES=more-workers, for example in the file .env.
+  worker-2:
+    <<: *worker
+    profiles: [more-workers]
+    hostname: worker-2
+    volumes: ["worker-2:/var/lib/skiff", "worker-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.102"}}
+
+  worker-3:
+    <<: *worker
+    profiles: [more-workers]
+    hostname: worker-3
+    volumes: ["worker-3:/var/lib/skiff", "worker-credentials:/credentials:ro"]
+    networks: {default: {ipv4_address: "${LAB_NET:-10.91.3}.103"}}
+
+# `docker compose down` keeps these, and `down -v` deletes them.
+volumes:
+  control-plane-credentials:
+  worker-credentials:
+  etcd-credentials:
+  etcd-1:
+  control-plane:
+  control-plane-2:
+  control-plane-3:
+  worker-1:
+  worker-2:
+  worker-3:
+
+# Nodes have fixed addresses, as servers do. Set LAB_NET if you already use this subnet.
+networks:
+  default:
+    ipam:
+      config:
+        - subnet: ${LAB_NET:-10.91.3}.0/24

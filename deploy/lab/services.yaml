@@ -37,7 +37,7 @@ services:
     stop_grace_period: 60s # pods get 30 s
     healthcheck: # `up --wait` waits for this
       test: [CMD, lab, is-ready]
-      interval: 10s
+      interval: 30s # every 5 s during the start
       start_period: 20m
 
   # A member of an external datastore: skiff's own implementation of etcd, or with LAB_ETCD=etcd the real one.

@@ -95,7 +95,7 @@ def check_access_from_the_host(lab: Lab) -> None:
 
 
 def check_dashboard(lab: Lab) -> None:
-    login = lab.run("docker compose exec -T control-plane timeout 40 skiff dashboard", check=False).stdout
+    login = lab.run("docker compose exec -T control-plane timeout 20 skiff dashboard", check=False).stdout
     assert "https://127.0.0.1:16443/ui/" in login
     assert "<title>" in lab.client.sh("curl -k https://127.0.0.1:16443/ui/")
 
@@ -126,7 +126,7 @@ def follow_a_packet(lab: Lab) -> None:
     show(lab, f"kubectl exec {source} -- ip route")
     show(lab, f"docker compose exec -T worker-1 ip route get {target}", "skiff-vxlan")
     show(lab, "docker compose exec -T worker-1 bridge fdb show dev skiff-vxlan", "10.91.1.102")
-    capture = "docker compose exec -T worker-2 timeout 60 tcpdump -nti eth0 -c 2 udp and host 10.91.1.101"
+    capture = "docker compose exec -T worker-2 timeout 60 tcpdump -nti eth0 -c 2 -T vxlan udp port 8472"
     show(lab, f"{capture} & sleep 8; {request}; wait $!", rf"(?s)VXLAN.*> {target}.8080")
 
 

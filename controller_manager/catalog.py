@@ -20,6 +20,7 @@ from controller_manager.addons.gateway.controller import GatewayController
 from controller_manager.addons.ingress.controller import IngressController
 from controller_manager.addons.load_balancer.controller import LoadBalancerController
 from controller_manager.addons.local_path.provisioner import LocalPathProvisioner
+from controller_manager.addons.runtime_classes import RuntimeClassController
 from controller_manager.addons.sized_volumes.pools import PoolController
 from controller_manager.addons.sized_volumes.snapshots import SnapshotController
 from controller_manager.addons.storage_operations.controller import StorageOperationsController
@@ -361,6 +362,7 @@ CONTROLLER_DESCRIPTORS: dict[str, ControllerDescriptor] = {
     "node-folder-provisioner-controller": ControllerDescriptor(
         _with_informers(LocalPathProvisioner), service_account="node-folder-provisioner", event_source=PROVISIONER
     ),
+    "runtime-class-controller": ControllerDescriptor(_with_informers(RuntimeClassController), 1),
     "storage-pool-controller": ControllerDescriptor(_with_informers(PoolController), 1),
     "volume-snapshot-controller": ControllerDescriptor(_with_informers(SnapshotController), 1),
     "storage-operations-controller": ControllerDescriptor(_with_informers(StorageOperationsController), 1),

@@ -36,6 +36,7 @@ EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
         ("patch", "", "events"),
         ("patch", "networking.k8s.io", "ingresses/status"),
     ),
+    "runtime-class-controller": (("create", "node.k8s.io", "runtimeclasses"), ("patch", "", "nodes")),
     "serviceaccount-token-controller": (
         ("create", "", "secrets"),
         ("delete", "", "secrets"),

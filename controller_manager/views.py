@@ -365,12 +365,17 @@ class NodeSystemInfo(Struct, frozen=True):
     containerRuntimeVersion: str = ""
 
 
+class NodeRuntimeHandler(Struct, frozen=True):
+    name: str = ""
+
+
 class NodeStatus(views.NodeStatus, frozen=True):
     conditions: list[Condition] = []
     allocatable: dict[str, str] = {}
     volumesInUse: list[str] = []
     volumesAttached: list[AttachedVolume] = []
     nodeInfo: NodeSystemInfo = NodeSystemInfo()
+    runtimeHandlers: list[NodeRuntimeHandler] = []
 
 
 class Node(Struct, frozen=True):

@@ -16,7 +16,7 @@ from cri_shim.images.registry_hosts import HOSTS_DIRECTORY
 from cri_shim.orphan_cleanup import remove_orphaned_runtime_files
 from cri_shim.runtime_service import RuntimeService
 from cri_shim.sandboxes import host_ports
-from cri_shim.settings import CNI_BIN_DIRS, DEFAULT_PAUSE_IMAGE, NAMESPACE, ShimSettings
+from cri_shim.settings import CDI_SPEC_DIRS, CNI_BIN_DIRS, DEFAULT_PAUSE_IMAGE, NAMESPACE, ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.images import shared_pb2 as shared
 
@@ -49,6 +49,8 @@ def parse_flags(arguments: list[str] | None = None) -> FlagValues:
     flags.string("hostname-override", "", "name of this node, which is skipped when pulling from other nodes")
     help = "OCI runtime binaries by RuntimeClass handler, e.g. crun=/usr/bin/crun"
     flags.add(Flag("runtime-handlers", {}, help, "key=value,…", parse_runtime_handlers, repeated=True))
+    flags.boolean("detect-runtimes", True, "offer crun and NVIDIA's runtimes if they are in PATH; not with Docker")
+    flags.strings("cdi-spec-dirs", list(CDI_SPEC_DIRS), "directories with CDI spec files; later ones take precedence")
     flags.integer("v", 0, "log verbosity; 4 or higher enables debug logs", minimum=0)
     flags.choice("logging-format", "text", ("text", "json"), "format of log lines")
     return flags.parse(arguments)
@@ -71,6 +73,8 @@ async def serve(values: FlagValues, stop: asyncio.Event) -> None:
         cni_conf_dir=values["cni-conf-dir"],
         pause_image=values["pod-infra-container-image"],
         runtimes=values["runtime-handlers"],
+        detect_runtimes=values["detect-runtimes"] and not values["docker"],
+        cdi_spec_dirs=values["cdi-spec-dirs"],
     )
     try:
         if values["docker"]:  # only one of them is imported

@@ -5,7 +5,13 @@ host features.
 from cri_shim.containerd_config import CRI_PLUGIN, containerd_config
 from cri_shim.docker.maintenance import check_docker, load_into_docker, stop_docker_containers
 from cri_shim.oci import apparmor_profile
-from cri_shim.settings import DEFAULT_PAUSE_IMAGE, has_user_namespaces, runc_features, shared_netns_prefix
+from cri_shim.settings import (
+    DEFAULT_PAUSE_IMAGE,
+    find_runtimes,
+    has_user_namespaces,
+    runc_features,
+    shared_netns_prefix,
+)
 from cri_shim.temporary_pod_netns import TemporaryPodNetns, attach_temporary_pod_netns
 
 __all__ = [
@@ -16,6 +22,7 @@ __all__ = [
     "attach_temporary_pod_netns",
     "check_docker",
     "containerd_config",
+    "find_runtimes",
     "has_user_namespaces",
     "load_into_docker",
     "runc_features",

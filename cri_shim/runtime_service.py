@@ -225,12 +225,11 @@ class RuntimeService:
             network.status = False
             network.reason = "NetworkPluginNotReady"
             network.message = f"Network plugin returns error: {error}"
-        for name in ("", "runc"):
+        for name in shim.settings.runtime_binaries():
             handler = response.runtime_handlers.add(name=name)
-            handler.features.recursive_read_only_mounts = shim.traits.recursive_read_only
-            handler.features.user_namespaces = shim.traits.user_namespaces
-        for name in shim.settings.runtimes:
-            response.runtime_handlers.add(name=name)
+            if name in ("", "runc"):  # the features of other runtimes are unknown
+                handler.features.recursive_read_only_mounts = shim.traits.recursive_read_only
+                handler.features.user_namespaces = shim.traits.user_namespaces
         response.features.supplemental_groups_policy = True
         if request.verbose:
             settings = shim.settings

@@ -13,12 +13,16 @@ from pathlib import Path
 from typing import Any
 
 from component_base import id_maps, mount_table, subprocesses
+from component_base.rpc import Code, RpcError
+from contracts import runtime_handlers
 from cri_shim.oci import apparmor_profile
 from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
 
 DEFAULT_PAUSE_IMAGE = "skiff.local/pause:1"
 CNI_BIN_DIRS = "/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"
+#: Files of the later directory take precedence.
+CDI_SPEC_DIRS = "/etc/cdi", "/var/run/cdi"
 
 NAMESPACE = "k8s.io"
 CAP_SYS_RESOURCE = 24
@@ -40,6 +44,21 @@ class ShimSettings:
     pause_image: str = DEFAULT_PAUSE_IMAGE
     #: OCI runtime binaries to use instead of runc, by RuntimeClass handler.
     runtimes: Mapping[str, str] = field(default_factory=dict)
+    #: Whether the runtimes that `find_runtimes` finds are handlers too.
+    detect_runtimes: bool = False
+    cdi_spec_dirs: tuple[str, ...] = CDI_SPEC_DIRS
+
+    def runtime_binaries(self) -> dict[str, str]:
+        """Returns the present handlers with their binaries; "" stands for runc. Each call looks for new runtimes."""
+        detected = find_runtimes() if self.detect_runtimes else {}
+        return {"": "", "runc": "", **detected, **self.runtimes}
+
+    def runtime_binary(self, handler: str) -> str:
+        """Returns a handler's binary. Raises RpcError if it is missing: runc would run the pod without its devices."""
+        binary = self.runtime_binaries().get(handler)
+        if binary is None:
+            raise RpcError(Code.INVALID_ARGUMENT, f'no runtime for "{handler}" is configured')
+        return binary
 
     def sandbox_root(self, sandbox_id: str) -> str:
         """Returns the directory for files that survive a reboot: hosts, resolv.conf, hostname."""
@@ -67,6 +86,12 @@ class ShimSettings:
 def shared_netns_prefix(root: str) -> str:
     """Returns how the network namespaces of the shim with this root directory are named in a shared directory."""
     return f"cni-skiff-{hashlib.sha256(os.fsencode(os.path.realpath(root))).hexdigest()[:8]}-"
+
+
+def find_runtimes(search_path: str | None = None) -> dict[str, str]:
+    """Returns the absolute paths of the installed OCI runtimes other than runc, by handler. The default is $PATH."""
+    found = {handler: shutil.which(name, path=search_path) for handler, name in runtime_handlers.BINARIES.items()}
+    return {handler: path for handler, path in found.items() if path and os.path.isabs(path)}
 
 
 def kernel_version() -> tuple[int, ...]:

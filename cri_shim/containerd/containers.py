@@ -53,17 +53,19 @@ class ContainerdContainers:
                 await asyncio.to_thread(read_rootfs_file, layer_directories(layers), path) for path in account_paths
             ]
             user = resolve_user(config.linux.security_context, request.image.user, *account_files)
-            record.uid, record.gid, record.groups = user.uid, user.gid, list(user.groups)
             root = shim.settings.container_root(record.id)
             volumes = await asyncio.to_thread(image_volumes, root, request.image.process, config, layers)
             inputs = await container_inputs(shim, record.id, request, user, volumes, images)
+            spec = container_spec(inputs, shim.traits, shim.read_seccomp_profile)
+            record.uid, record.gid = user.uid, user.gid
+            record.groups = spec["process"]["user"].get("additionalGids", [])  # with those of CDI devices
             await containerd.create_container(
                 record.id,
                 image=request.image.id,
                 labels=labels | kubernetes_labels(config.labels),
-                spec=container_spec(inputs, shim.traits, shim.read_seccomp_profile),
+                spec=spec,
                 systemd_cgroup=shim.traits.systemd_cgroup,
-                runtime_binary=shim.settings.runtimes.get(request.sandbox.runtime_handler, ""),
+                runtime_binary=shim.settings.runtime_binary(request.sandbox.runtime_handler),
             )
             await self._records.save(record)
             self._layers[record.id] = layers

@@ -122,7 +122,7 @@ class ContainerdSandboxes:
                 labels=labels | kubernetes_labels(config.labels),
                 spec=spec,
                 systemd_cgroup=shim.traits.systemd_cgroup,
-                runtime_binary=shim.settings.runtimes.get(record.runtime_handler, ""),
+                runtime_binary=shim.settings.runtime_binary(record.runtime_handler),
             )
             await self._records.save(record)
             if record.netns:

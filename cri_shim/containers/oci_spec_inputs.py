@@ -8,8 +8,7 @@ from typing import Any
 from component_base import id_maps, mount_table
 from component_base.isolated_io import run_isolated
 from cri_shim.backend import ContainerCreateRequest
-from cri_shim.containers import devices
-from cri_shim.containers.devices import cdi_edits
+from cri_shim.containers import cdi_specs, devices
 from cri_shim.containers.rootfs import copy_directory, layer_directories
 from cri_shim.oci.oci_spec import BindMount, ContainerSpecInputs, ResolvedUser
 from cri_shim.sandboxes import sandbox_files
@@ -76,6 +75,9 @@ async def container_inputs(
     pod = sandbox.pod_config()
     sandbox_binds = sandbox_files.bind_mounts(shim.settings, sandbox.id, pod, readonly=context.readonly_rootfs)
     await run_isolated(sandbox.id, check_mounts, config.mounts)
+    device_edits = []
+    if cdi_devices := cdi_specs.requested_devices(config):
+        device_edits = await run_isolated(sandbox.id, cdi_specs.resolve_edits, cdi_devices, shim.settings.cdi_spec_dirs)
     return ContainerSpecInputs(
         container_id=container_id,
         sandbox=sandbox,
@@ -88,8 +90,6 @@ async def container_inputs(
         binds=[*sandbox_binds, *volumes],
         image_mounts=images or {},
         devices=await run_isolated(sandbox.id, devices.resolve_devices, list(config.devices)),
-        device_edits=await asyncio.to_thread(cdi_edits, [device.name for device in config.CDI_devices])
-        if config.CDI_devices
-        else [],
+        device_edits=device_edits,
         host_devices=await asyncio.to_thread(devices.all_host_devices) if context.privileged else [],
     )

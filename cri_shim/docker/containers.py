@@ -115,13 +115,15 @@ class DockerContainers:
             raise RpcError(Code.UNIMPLEMENTED, "Docker cannot mount images as volumes")
         passwd, group = await self._read_account_files(image)
         user = resolve_user(config.linux.security_context, image.user, passwd, group)
-        record.uid, record.gid, record.groups = user.uid, user.gid, list(user.groups)
         inputs = await container_inputs(self._shim, "", request, user)
         spec = container_spec(inputs, self._shim.traits, self._shim.read_seccomp_profile)
+        record.uid, record.gid = user.uid, user.gid
+        record.groups = spec["process"]["user"].get("additionalGids", [])  # with those of CDI devices
+        host_devices = [(device, device["path"], "rwm") for device in inputs.host_devices]
         body = oci_to_docker.docker_create_request_body(
             spec,
             inputs.sandbox_config.linux.cgroup_parent,
-            [*inputs.devices, *((device, device["path"], "rwm") for device in inputs.host_devices)],
+            [*host_devices, *inputs.devices, *oci_to_docker.cdi_devices(inputs.device_edits)],
             all_capabilities=self._all_capabilities,
             group_names={line.partition(":")[0] for line in (group or "").splitlines()},
         )

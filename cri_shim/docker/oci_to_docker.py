@@ -4,6 +4,7 @@ import json
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from cri_shim.oci.cdi_edits import ContainerEdits
 from cri_shim.oci.oci_spec import HostDevice
 from cri_shim.records import ContainerRecord, SandboxRecord
 from skiff_pb.cri import runtime_pb2 as cri
@@ -30,6 +31,7 @@ def docker_create_request_body(
     linux = spec["linux"]
     user = process["user"]
     privileged = all_capabilities and linux["resources"]["devices"][0].get("allow", False)
+    devices = {} if privileged else {path: (device, permissions) for device, path, permissions in given}
     host_config: dict[str, Any] = {
         "CgroupParent": cgroup_parent,
         "Privileged": privileged,
@@ -39,13 +41,13 @@ def docker_create_request_body(
         "GroupAdd": [format_gid(group, group_names) for group in user.get("additionalGids", ())],
         "OomScoreAdj": process["oomScoreAdj"],
         "ReadonlyRootfs": spec["root"]["readonly"],
-        "Mounts": [to_docker_mount(oci_mount) for oci_mount in spec["mounts"] if oci_mount["type"] == "bind"],
+        "Mounts": [to_docker_mount(oci_mount) for oci_mount in spec["mounts"] if _is_bind(oci_mount)],
         "MaskedPaths": linux.get("maskedPaths", []),
         "ReadonlyPaths": linux.get("readonlyPaths", []),
         "Sysctls": linux.get("sysctl", {}),
         "Devices": [
             {"PathOnHost": device["path"], "PathInContainer": path, "CgroupPermissions": permissions or "rwm"}
-            for device, path, permissions in (given if not privileged else ())
+            for path, (device, permissions) in devices.items()
         ],
         "DeviceCgroupRules": ["a *:* rwm"] if linux["resources"]["devices"][0].get("allow", False) else [],
         "LogConfig": LOG_CONFIG,
@@ -61,6 +63,27 @@ def docker_create_request_body(
         "Healthcheck": {"Test": ["NONE"]},  # pods have probes; Docker would also run the image's HEALTHCHECK
         "HostConfig": host_config,
     }
+
+
+def cdi_devices(all_edits: Sequence[ContainerEdits]) -> list[tuple[HostDevice, str, str]]:
+    """Returns CDI's device nodes as (device, container path, permissions). Docker gives them the host's owner and mode.
+
+    Raises ValueError for edits that Docker's API cannot express.
+    """
+    devices: list[tuple[HostDevice, str, str]] = []
+    for edits in all_edits:
+        other_mounts = [mount for mount in edits.mounts if not _is_bind({"type": mount.type, "options": mount.options})]
+        if edits.hooks or edits.netDevices or edits.intelRdt or other_mounts:
+            raise ValueError(
+                "Docker cannot apply a CDI device's hooks, netDevices, intelRdt, or mounts other than bind mounts; "
+                "use the default container runtime on this node"
+            )
+        devices += [({"path": node.hostPath or node.path}, node.path, node.permissions) for node in edits.deviceNodes]
+    return devices
+
+
+def _is_bind(oci_mount: Mapping[str, Any]) -> bool:
+    return oci_mount.get("type") == "bind" or not {"bind", "rbind"}.isdisjoint(oci_mount["options"])
 
 
 def format_gid(gid: int, names: Collection[str]) -> str:
@@ -85,7 +108,7 @@ def to_docker_mount(oci_mount: Mapping[str, Any]) -> dict[str, Any]:
     options = oci_mount["options"]
     if "rro" in options:
         raise ValueError(f"mount {oci_mount['destination']}: Docker cannot mount read-only recursively")
-    propagation = next(option for option in options if option in ("rprivate", "rslave", "rshared"))
+    propagation = next((option for option in options if option in ("rprivate", "rslave", "rshared")), "rprivate")
     return {
         "Type": "bind",
         "Source": oci_mount["source"],

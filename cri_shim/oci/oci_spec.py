@@ -1,9 +1,10 @@
 """OCI runtime specs of sandboxes and containers, as pure functions of their CRI configs and of the machine's traits."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from cri_shim.oci.cdi_edits import ContainerEdits, apply_cdi_edits
 from cri_shim.oci.oci_resources import HostFeatures, cgroups_path, linux_resources, oom_score_adj
 from cri_shim.oci.oci_security import (
     MASKED_PATHS,
@@ -43,8 +44,6 @@ class BindMount:
 
 #: A device of the host in the terms of a spec: path, type, major, minor, fileMode, uid, gid.
 HostDevice = Mapping[str, Any]
-#: A `containerEdits` of the Container Device Interface (CDI 1.0); its device nodes have type, major and minor.
-CdiEdits = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +62,7 @@ class ContainerSpecInputs:
     devices: Sequence[tuple[HostDevice, str, str]] = ()  # device, path in the container, permissions
     host_devices: Sequence[HostDevice] = ()
     image_mounts: Mapping[str, str] = field(default_factory=dict)  # mount target -> directory on the host
-    device_edits: Sequence[CdiEdits] = ()
+    device_edits: Sequence[ContainerEdits] = ()
 
 
 def sandbox_spec(
@@ -321,32 +320,3 @@ def _annotations(kind: str, sandbox_id: str, sandbox: cri.PodSandboxConfig) -> d
         "io.kubernetes.cri.sandbox-namespace": sandbox.metadata.namespace,
         "io.kubernetes.cri.sandbox-uid": sandbox.metadata.uid,
     }
-
-
-def apply_cdi_edits(spec: dict[str, Any], edits: Iterable[CdiEdits]) -> None:
-    """Applies CDI containerEdits to an OCI spec, ignoring unknown parts. Device nodes must have type,
-    major and minor.
-    """
-    process = spec["process"]
-    linux = spec["linux"]
-    for edit in edits:
-        for line in edit.get("env") or ():
-            name = line.partition("=")[0] + "="
-            process["env"] = [*(variable for variable in process["env"] if not variable.startswith(name)), line]
-        for node in edit.get("deviceNodes") or ():
-            fields = {key: node[key] for key in ("type", "major", "minor", "fileMode", "uid", "gid") if key in node}
-            linux["devices"] = [device for device in linux["devices"] if device["path"] != node["path"]] + [
-                {"path": node["path"], **fields}
-            ]
-            rule = {key: node[key] for key in ("type", "major", "minor")}
-            access = node.get("permissions") or "rwm"
-            linux["resources"]["devices"] = [*linux["resources"]["devices"], {"allow": True, **rule, "access": access}]
-        for mount in edit.get("mounts") or ():
-            options = mount.get("options") or ["rbind", "ro"]
-            fs_type = mount.get("type", "bind")
-            spec["mounts"].append(_mount(mount["hostPath"], mount["containerPath"], *options) | {"type": fs_type})
-        for hook in edit.get("hooks") or ():
-            fields = {key: hook[key] for key in ("path", "args", "env", "timeout") if key in hook}
-            spec.setdefault("hooks", {}).setdefault(hook["hookName"], []).append(fields)
-        if groups := edit.get("additionalGids"):
-            process["user"]["additionalGids"] = sorted({*process["user"].get("additionalGids", ()), *groups} - {0})

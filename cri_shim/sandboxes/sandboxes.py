@@ -79,8 +79,7 @@ class SandboxLifecycle:
         self._reserved_names: set[str] = set()
 
     async def run(self, config: cri.PodSandboxConfig, handler: str) -> str:
-        if handler not in ("", "runc", *self._shim.settings.runtimes):
-            raise RpcError(Code.INVALID_ARGUMENT, f'no runtime for "{handler}" is configured')
+        self._shim.settings.runtime_binary(handler)  # rejects an unknown handler
         if not config.HasField("metadata"):
             raise RpcError(Code.INVALID_ARGUMENT, "sandbox config must include metadata")
         name = _unique_name(config)

@@ -11,8 +11,9 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from component_base.suggested_commands import shell_command
-from contracts import class_aliases
+from contracts import class_aliases, runtime_handlers
 from diagnostics.client import API_VERSIONS
+from diagnostics.why import runtimes
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Confidence, Finding, as_list, causes_first, symptom
 from diagnostics.why.objects import field, name_of, namespace_of, owner_of, reference
@@ -68,6 +69,8 @@ def explain(message: str, obj: Obj, evidence: Evidence, **values: str) -> Findin
         finding = _webhook_backend(hook[1], evidence)
     elif (absent := _NOT_FOUND.search(message)) and absent[1].lower() in _KINDS and "denied" not in message:
         finding = _reported_missing(_KINDS[absent[1].lower()], absent[2], obj, evidence)
+    elif handler := re.search(r'no runtime for "([\w-]+)" is configured', message):  # also containerd's wording
+        finding = runtimes.missing_handler(handler[1], f"node {field(obj, 'spec.nodeName')} lacks", owner_of(obj))
     elif key := re.search(r"find key (\S+) in (ConfigMap|Secret) (?:\S+/)?(\S+)", message):
         keys = field(evidence.get(key[2], namespace_of(obj), key[3]), "data", {})
         values["near"] = alternatives(key[1], keys)
@@ -96,6 +99,8 @@ def _is_cluster_scoped(kind: str) -> bool:
 
 def missing(kind: str, namespace: str, name: str, referrer: Obj, evidence: Evidence) -> Finding:
     """Reports a reference to an object that does not exist, with the object that may have been meant."""
+    if kind == "RuntimeClass" and name in runtime_handlers.BINARIES:
+        return runtimes.missing_class(name, evidence.objects("Node", optional=True), owner_of(referrer))
     is_class = kind.endswith("Class")
     if _is_cluster_scoped(kind):
         namespace = ""

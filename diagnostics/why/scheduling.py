@@ -10,7 +10,8 @@ from apimachinery.jsonpath import find
 from apimachinery.quantity import ZERO, Quantity
 from apimachinery.selectors import from_label_selector
 from component_base.suggested_commands import shell_command
-from diagnostics.why import messages
+from contracts import runtime_handlers
+from diagnostics.why import messages, runtimes
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Finding, likely, symptom
 from diagnostics.why.objects import claim_names, condition, field, labels_of, name_of, namespace_of, owner_of, reference
@@ -64,7 +65,12 @@ def selected_nodes(spec: Obj, nodes: Sequence[Obj]) -> list[Obj]:
 
 
 def no_selected_node(spec: Obj, nodes: Sequence[Obj], owner: str) -> Finding:
-    for key, value in field(spec, "nodeSelector", {}).items():
+    selector = field(spec, "nodeSelector", {})
+    own_selector = {key: value for key, value in selector.items() if not key.startswith(runtime_handlers.LABEL_PREFIX)}
+    candidates = selected_nodes(spec | {"nodeSelector": own_selector}, nodes)
+    if candidates and (finding := runtimes.check_selector(spec, candidates, owner)):
+        return finding
+    for key, value in own_selector.items():
         values = [labels_of(node)[key] for node in nodes if key in labels_of(node)]
         if value not in values:
             cause = f"no node has the label {key}={value} of the nodeSelector{alternatives(value, values)}"

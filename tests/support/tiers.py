@@ -15,6 +15,7 @@ TESTS = Path(__file__).parents[1]
 DIRECTORY_MARKERS = {
     "addons": pytest.mark.opt_in,
     "browser": pytest.mark.slow,
+    "devices": pytest.mark.opt_in,
     "docker_reference": pytest.mark.opt_in("SKIFF_TEST_DOCKER_REFERENCE"),
     "e2e": pytest.mark.slow,
     "e2e/guests": pytest.mark.opt_in("SKIFF_TEST_GUESTS"),

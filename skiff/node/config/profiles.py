@@ -26,8 +26,9 @@ def flags(component: str, settings: ClusterSettings, layout: Layout) -> list[str
         "--audit-log-compress=true",
         "--service-account-extend-token-expiration=false",
     ]
-    node = {"kubelet": ["--seccomp-default=true"], "cri_shim": ["--restrict-device-files=true"]}
-    return {"apiserver": apiserver, **node}.get(component, [])
+    # NVIDIA's runtime gives a GPU to any pod that names one in its environment.
+    cri_shim = ["--restrict-device-files=true", "--detect-runtimes=false"]
+    return {"apiserver": apiserver, "kubelet": ["--seccomp-default=true"], "cri_shim": cri_shim}.get(component, [])
 
 
 def check(settings: ClusterSettings) -> None:

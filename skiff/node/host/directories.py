@@ -6,11 +6,12 @@ from pathlib import Path
 
 from component_base.durability import write_file
 from contracts.addons import CNI
-from cri_shim.entry import containerd_config
+from cri_shim.entry import containerd_config, find_runtimes
 from cri_shim.images.registry_hosts import RegistryHosts
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, containerd_drop_ins, standard_paths
 from skiff.node.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout
+from skiff.node.host.executables import search_path
 from skiff.node.host.file_permissions import untrusted_writer
 
 #: The free disk space that the datastore and the logs need at startup.
@@ -88,6 +89,7 @@ def _containerd_config(settings: ClusterSettings, layout: Layout, hosts_director
         cni_bin_dir=str(standard_paths.CNI_BIN if has_external_cni else component_processes.cni_directory()),
         cni_conf_dir=str(standard_paths.CNI_CONF if has_external_cni else layout.cni_configuration),
         registry_hosts_dir=str(hosts_directory),
+        runtimes=find_runtimes(search_path()) if settings.profile != "hardened" else None,
     )
     return containerd_drop_ins.apply(text, layout)
 

@@ -114,6 +114,7 @@ class Node:
             f"--cni-bin-dir=/usr/lib/cni,{self.directory / 'bin'}",
             f"--runtime-handlers=other={self.directory / 'other-runc'}",
             f"--registry-hosts-dir={self.registry_hosts}",
+            f"--cdi-spec-dirs={self.directory / 'cdi'}",
             "--v=4",
         ]
 

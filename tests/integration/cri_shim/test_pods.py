@@ -236,6 +236,24 @@ async def test_runtime_handler_selects_binary(shim: Node) -> None:
         await shim.sandbox(shim.pod_config(), "unknown")
 
 
+async def test_only_a_containers_annotation_grants_a_cdi_device(shim: Node) -> None:
+    edits = "{deviceNodes: [{path: /dev/gpu, hostPath: /dev/zero}], additionalGids: [44]}"
+    (shim.directory / "cdi").mkdir()
+    (shim.directory / "cdi/gpu.yaml").write_text(
+        f"cdiVersion: 0.7.0\nkind: x.dev/gpu\ndevices: [{{name: a, containerEdits: {edits}}}]"
+    )
+    pod = shim.pod_config()
+    pod.annotations["cdi.k8s.io/tenant"] = "x.dev/gpu=a"
+    sandbox = await shim.sandbox(pod)
+    for name, granted in (("without", {}), ("with", {"cdi.k8s.io/plugin": "x.dev/gpu=a"})):
+        config = shim.container_config(["head", "-c1", "/dev/gpu"], name)
+        config.annotations.update(granted)
+        status = await shim.exited(await shim.run(sandbox, pod, config))
+        assert (status.exit_code == 0) == bool(granted)
+        assert (44 in status.user.linux.supplemental_groups) == bool(granted)
+    await shim.remove(sandbox)
+
+
 async def test_removed_pods_leave_no_mounts_namespaces_or_snapshots(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)

@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from apimachinery import Obj
 from contracts import devices, ingress_settings, storage_operations
 from contracts.volumes import (
     ATTACHMENTS,
@@ -42,6 +43,7 @@ THEN = "2027-01-15T07:59:00Z"  # a minute before NOW
 
 VIEWS: dict[str, type[Any]] = {
     "/api/v1/pods": views.Pod,
+    "/apis/node.k8s.io/v1/runtimeclasses": Obj,
     snapshot_views.SNAPSHOTS: snapshot_views.VolumeSnapshot,
     snapshot_views.CONTENTS: snapshot_views.VolumeSnapshotContent,
     snapshot_views.SNAPSHOT_CLASSES: snapshot_views.VolumeSnapshotClass,

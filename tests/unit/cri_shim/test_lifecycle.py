@@ -378,7 +378,7 @@ async def test_a_sandbox_that_fails_to_start_gives_back_its_address(
     monkeypatch.setattr(sandboxes, "send_gratuitous_arp", AsyncMock())
     monkeypatch.setattr(linux_syscalls, "remove_namespace", remove_namespace := Mock())
     store = SandboxContainerStore(record_files)
-    settings = Mock(ShimSettings, runtimes=(), cni_conf_dir=str(tmp_path))
+    settings = Mock(ShimSettings, cni_conf_dir=str(tmp_path))
     lifecycle = sandboxes.SandboxLifecycle(ShimContext(settings, Mock(), store, cni), backend)
     with pytest.raises(RpcError, match="refused"):
         await lifecycle.run(cri.PodSandboxConfig(metadata=cri.PodSandboxMetadata(name="web")), "")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -10,7 +9,6 @@ from typing import Any
 import pytest
 
 from cri_shim.containerd.sandboxes import namespaces_to_pin, pinned_namespace_paths, sysctl_files
-from cri_shim.containers.devices import cdi_edits
 from cri_shim.oci import apparmor_profile
 from cri_shim.oci.oci_resources import HostFeatures, cgroups_path, linux_resources, oom_score_adj
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
@@ -440,41 +438,6 @@ def test_the_default_apparmor_profile_is_loaded_once_and_named(tmp_path: Path, m
     enabled.parent.mkdir(parents=True)
     enabled.write_text("Y\n")
     assert apparmor_profile.is_enabled(str(tmp_path))
-
-
-def test_cdi_devices(tmp_path: Path) -> None:
-    general = {"env": ["ALL=1"], "mounts": [{"hostPath": "/opt/x", "containerPath": "/x", "options": ["rbind"]}]}
-    node = {"path": "/dev/x0", "hostPath": "/dev/null", "permissions": "rw"}
-    one = {"name": "x0", "containerEdits": {"env": ["ONE=2", "PATH=/x"], "deviceNodes": [node], "additionalGids": [44]}}
-    hook = {"hookName": "createContainer", "path": "/bin/x", "args": ["x"]}
-    other = {"name": "x1", "containerEdits": {"hooks": [hook]}}
-    text = json.dumps({"cdiVersion": "0.3.0", "kind": "x.dev/gpu", "containerEdits": general, "devices": [one, other]})
-    (tmp_path / "x.json").write_text(text)
-    (tmp_path / "broken.json").write_text("{")
-    spec = spec_of(cri.ContainerConfig(), device_edits=cdi_edits(["x.dev/gpu=x0", "x.dev/gpu=x1"], [tmp_path]))
-    assert {"ALL=1", "ONE=2", "PATH=/x"} <= set(spec["process"]["env"])
-    assert sum(line.startswith("PATH=") for line in spec["process"]["env"]) == 1
-    assert spec["process"]["user"]["additionalGids"] == [44]
-    assert mount_at(spec, "/x")["source"] == "/opt/x"
-    assert {"path": "/dev/x0", "type": "c", "major": 1, "minor": 3} in spec["linux"]["devices"]
-    rule = {"allow": True, "type": "c", "major": 1, "minor": 3, "access": "rw"}
-    assert spec["linux"]["resources"]["devices"][-1] == rule
-    assert spec["hooks"] == {"createContainer": [{"path": "/bin/x", "args": ["x"]}]}
-    with pytest.raises(ValueError, match=r"unresolvable CDI devices x\.dev/gpu=x2"):
-        cdi_edits(["x.dev/gpu=x2"], [tmp_path])
-    half = {"name": "x0", "containerEdits": {"mounts": [{"containerPath": "/x"}]}}
-    (tmp_path / "half.json").write_text(json.dumps({"kind": "half.dev/gpu", "devices": [half]}))
-    with pytest.raises(ValueError, match="unresolvable"):
-        cdi_edits(["half.dev/gpu=x0"], [tmp_path])
-    (tmp_path / "again.json").write_text(text)
-    with pytest.raises(ValueError, match="unresolvable"):
-        cdi_edits(["x.dev/gpu=x0"], [tmp_path])
-
-
-def test_a_half_written_file_does_not_hide_the_devices_of_other_drivers(tmp_path: Path) -> None:
-    (tmp_path / "good.yaml").write_text("kind: x.dev/gpu\ndevices: [{name: x0, containerEdits: {env: [A=1]}}]")
-    (tmp_path / "half.yaml").write_text("kind: y.dev/gpu\ndevices: [{name: ")
-    assert cdi_edits(["x.dev/gpu=x0"], [tmp_path])[-1]["env"] == ["A=1"]
 
 
 def test_sysctls_of_an_interface_with_a_dot() -> None:

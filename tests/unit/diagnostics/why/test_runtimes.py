@@ -1,0 +1,52 @@
+"""`why` names a missing runtime handler or CDI device, at whichever stage the pod is stuck."""
+
+from typing import Any
+
+import pytest
+
+from tests.unit.diagnostics.why.test_rules import cause, event, pending, pod, waiting
+
+LABEL = "runtime.skiff.dev/nvidia"
+
+
+def node(name: str, **labels: str) -> dict[str, Any]:
+    status = {"conditions": [{"type": "Ready", "status": "True"}]}
+    return {"kind": "Node", "metadata": {"name": name, "labels": labels}, "spec": {}, "status": status}
+
+
+def test_no_node_to_schedule_to() -> None:
+    unscheduled = pending({}, nodeSelector={LABEL: "true"})
+    text = cause(unscheduled, node("a"), node("b"))
+    assert text.startswith("no eligible node has the runtime handler nvidia; install nvidia-container-runtime ")
+    assert "hardened profile" in text
+    pinned = pending({}, nodeSelector={LABEL: "true", "disk": "ssd"})
+    with_gpu = node("b", **{LABEL: "true"})
+    assert cause(pinned, node("a", disk="ssd"), with_gpu).startswith("node a lacks the runtime handler nvidia")
+    assert cause(pinned, node("a"), with_gpu).startswith("no node has the label disk=ssd")
+
+
+@pytest.mark.parametrize(("handler", "fix"), [("nvidia", "install nvidia-container-runtime"), ("kata", "configure")])
+def test_the_pods_node_lacks_the_handler(handler: str, fix: str) -> None:
+    message = f'no runtime for "{handler}" is configured'
+    expected = f"node n1 lacks the runtime handler {handler}; {fix}"
+    failed = event("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
+    assert cause(pod(waiting("ContainerCreating", "")), failed).startswith(expected)
+    assert cause(pod(waiting("CreateContainerError", message))).startswith(expected)
+
+
+def test_the_class_is_missing() -> None:
+    failed = event("FailedCreatePodSandBox", 'pod rejected: RuntimeClass "nvidia" not found')
+    creating = pod(waiting("ContainerCreating", ""))
+    assert "does not exist, since no node reports the runtime handler nvidia" in cause(creating, failed, node("n1"))
+    assert cause(creating, failed, node("n1", **{LABEL: "true"})).endswith(f"skiffctl label nodes n1 {LABEL}-")
+
+
+@pytest.mark.parametrize(
+    ("detail", "expected"),
+    [
+        ("unresolvable CDI devices nvidia.com/gpu=0", "node n1 has no usable CDI spec for nvidia.com/gpu=0"),
+        ("/dev/nvidia0: No such file or directory", "a CDI spec file on node n1 does not match its devices: /dev/nv"),
+    ],
+)
+def test_cdi_errors(detail: str, expected: str) -> None:
+    assert cause(pod(waiting("CreateContainerError", f"CDI device injection failed: {detail}"))).startswith(expected)

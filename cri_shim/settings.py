@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from component_base import id_maps, mount_table, subprocesses
-from component_base.rpc import Code, RpcError
 from contracts import runtime_handlers
 from cri_shim.oci import apparmor_profile
 from cri_shim.oci.oci_resources import HostFeatures
@@ -54,10 +53,10 @@ class ShimSettings:
         return {"": "", "runc": "", **detected, **self.runtimes}
 
     def runtime_binary(self, handler: str) -> str:
-        """Returns a handler's binary. Raises RpcError if it is missing: runc would run the pod without its devices."""
+        """Returns a handler's binary. Raises ValueError if it is missing: runc would start the pod without its GPU."""
         binary = self.runtime_binaries().get(handler)
         if binary is None:
-            raise RpcError(Code.INVALID_ARGUMENT, f'no runtime for "{handler}" is configured')
+            raise ValueError(f'no runtime for "{handler}" is configured')
         return binary
 
     def sandbox_root(self, sandbox_id: str) -> str:

@@ -2,6 +2,8 @@
 
 A class is created only when a node gains its handler, and never changed or deleted. So an owner's class of the same
 name stays as it is, and a class that they delete stays deleted until the next node gains the handler.
+
+Upstream has no such controller; k3s installs fixed classes without node selectors.
 """
 
 from collections.abc import Callable

@@ -79,7 +79,10 @@ class SandboxLifecycle:
         self._reserved_names: set[str] = set()
 
     async def run(self, config: cri.PodSandboxConfig, handler: str) -> str:
-        self._shim.settings.runtime_binary(handler)  # rejects an unknown handler
+        try:
+            self._shim.settings.runtime_binary(handler)
+        except ValueError as error:
+            raise RpcError(Code.INVALID_ARGUMENT, str(error)) from error
         if not config.HasField("metadata"):
             raise RpcError(Code.INVALID_ARGUMENT, "sandbox config must include metadata")
         name = _unique_name(config)

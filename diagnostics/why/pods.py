@@ -81,9 +81,9 @@ def _tiny_memory_limit(container: Container) -> Finding | None:
     return finding.observing(f"{reference(container.pod)}: resources.limits.memory is {limit}")
 
 
-def _events(container: Container) -> list[Obj]:
+def _events(container: Container, since: float = 0) -> list[Obj]:
     suffix = f"{{{container.name}}}"  # as in spec.containers{web}
-    events = container.evidence.events(container.pod)
+    events = container.evidence.events(container.pod, since)
     return [event for event in events if field(event, "involvedObject.fieldPath", suffix).endswith(suffix)]
 
 
@@ -150,6 +150,10 @@ def _explain_failure(container: Container) -> Finding:
         return crashes.out_of_memory(container)
     if reason in ("StartError", "ContainerCannotRun"):
         return _start_error(container, f"{reason}: {ended.get('message', '')}")
+    # If its next container cannot be created, the status shows only the back-off and this exit.
+    for event in () if container.is_running else _events(container, since=time_at(ended, "finishedAt")):
+        if event["reason"] == "Failed" and event["message"].startswith("Error: failed to create container"):
+            return _start_error(container, f"CreateContainerError: {event['message'].removeprefix('Error: ')}")
     events = _events(container)
     by_reason = {event["reason"]: event["message"] for event in reversed(events)}
     if reason.endswith("Unknown"):

@@ -9,7 +9,7 @@ import json
 import os
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -27,6 +27,7 @@ from tests.support.device_plugin import DevicePlugin
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.timeout(900)
 NVIDIA = "/usr/local/bin/nvidia-container-runtime"
 GPU_SPEC = """
 cdiVersion: 0.5.0
@@ -54,6 +55,11 @@ WITH_GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
 ASKS_FOR_ALL = {"env": [{"name": "NVIDIA_VISIBLE_DEVICES", "value": "all"}]}
 
 
+def wait_for(check: Callable[[], Any], what: str) -> Any:
+    """Polls until `check` returns a true value. A failed assertion or command is tried again."""
+    return eventually(check, what, pause=0.3, retry_on=(AssertionError,))
+
+
 @dataclass
 class Site:
     server: Host
@@ -78,7 +84,7 @@ class Site:
             assert pod["status"]["containerStatuses"][0]["restartCount"] == restarts
             return pod
 
-        return eventually(check, f"pod {name} is ready")
+        return wait_for(check, f"pod {name} is ready")
 
     def gpu_of(self, name: str, restarts: int = 0) -> str:
         """Returns the mode and owner of the pod's GPU; "" unless it can read from one."""
@@ -93,17 +99,17 @@ class Site:
             items = get(self.server, "nodes", f"-l{LABEL_PREFIX}{handler}=true")["items"]
             return [node["metadata"]["name"] for node in items]
 
-        eventually(lambda: labelled() == list(nodes), f"exactly the nodes {nodes} have {handler}")
+        wait_for(lambda: labelled() == list(nodes), f"exactly the nodes {nodes} have {handler}")
 
     def wait_for_diagnosis(self, target: str, text: str) -> None:
         def check() -> bool:
             command = f"{SKIFF}ctl", f"--kubeconfig={self.server.kubeconfig}", "why", target
             output = self.server.run(*command, check=False).stdout
-            assert text in " ".join(output.split()), output
+            assert text.lower() in " ".join(output.lower().split()), output
             print(output)
             return True
 
-        eventually(check, f"the diagnosis of {target}")
+        wait_for(check, f"the diagnosis of {target}")
 
 
 @pytest.fixture(scope="module")
@@ -118,7 +124,7 @@ def site() -> Iterator[Site]:
         worker.run("sh", "-ec", ATTACH_DEVICES)
         up(server)
         join(server, worker)
-        eventually(lambda: kubectl(server, "get", "serviceaccount", "default"), "the default account exists")
+        wait_for(lambda: kubectl(server, "get", "serviceaccount", "default"), "the default account exists")
         yield Site(server, worker)
 
 
@@ -136,8 +142,8 @@ async def test_a_plugins_annotation_grants_a_device_and_a_pods_does_not(site: Si
         status = json.loads(site.worker.path(Layout.of(site.worker.directory).status).read_text())
         pids = {process["name"]: str(process["pid"]) for process in status["processes"]}  # in its own PID namespace
         site.worker.run("kill", "-KILL", pids["kubelet"], pids["cri_shim"])
-        eventually(lambda: not (directory / "gpu.sock").exists(), "the new kubelet asks plugins to register again")
-        eventually(lambda: site.execute("owner", "touch /tmp/exit; echo done"), "the container is told to exit")
+        wait_for(lambda: not (directory / "gpu.sock").exists(), "the new kubelet asks plugins to register again")
+        wait_for(lambda: site.execute("owner", "touch /tmp/exit; echo done"), "the container is told to exit")
 
     def check_new_container() -> None:
         assert site.gpu_of("owner", restarts=1) == "660 1000:1000"
@@ -222,7 +228,7 @@ def test_the_owners_class_stays_and_the_hardened_profile_needs_an_opt_in(site: S
     site.wait_for_label("crun")
     site.create_pod("late", ASKS_FOR_ALL, runtimeClassName="nvidia", nodeName="worker")
     site.wait_for_diagnosis("pod/late", "node worker lacks the runtime handler nvidia")
-    eventually(lambda: site.execute("greedy", "touch /tmp/exit; echo done"), "the container is told to exit")
+    wait_for(lambda: site.execute("greedy", "touch /tmp/exit; echo done"), "the container is told to exit")
     site.wait_for_diagnosis("pod/greedy", "node worker lacks the runtime handler nvidia")  # runc does not take over
 
     up(site.worker, f"--extra-config=cri_shim.runtime-handlers=nvidia={NVIDIA}")

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from component_base.rpc import RpcError
 from cri_shim.containerd_config import CRI_PLUGIN, containerd_config
 from cri_shim.settings import ShimSettings
 
@@ -21,7 +20,7 @@ def test_runtimes_are_found_while_they_are_installed(tmp_path: Path, monkeypatch
     assert settings.runtime_binary("crun") == "/opt/crun"
     assert "nvidia" not in ShimSettings(detect_runtimes=False).runtime_binaries()
     nvidia.unlink()
-    with pytest.raises(RpcError, match='no runtime for "nvidia"'):
+    with pytest.raises(ValueError, match='no runtime for "nvidia"'):
         settings.runtime_binary("nvidia")
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.diagnostics.why.test_rules import cause, event, pending, pod, waiting
+from tests.unit.diagnostics.why.test_rules import cause, crashing, event, pending, pod, waiting
 
 LABEL = "runtime.skiff.dev/nvidia"
 
@@ -32,6 +32,13 @@ def test_the_pods_node_lacks_the_handler(handler: str, fix: str) -> None:
     failed = event("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
     assert cause(pod(waiting("ContainerCreating", "")), failed).startswith(expected)
     assert cause(pod(waiting("CreateContainerError", message))).startswith(expected)
+
+
+def test_a_failed_restart_is_not_blamed_on_the_last_exit() -> None:
+    failed = event("Failed", 'Error: failed to create container: no runtime for "nvidia" is configured')
+    exited = pod(crashing(0, "Completed", "", "02:58"))
+    assert "lacks the runtime handler" in cause(exited, failed | {"lastTimestamp": "2026-01-02T02:59:00Z"})
+    assert "lacks the runtime handler" not in cause(exited, failed | {"lastTimestamp": "2026-01-02T02:57:00Z"})
 
 
 def test_the_class_is_missing() -> None:

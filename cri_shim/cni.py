@@ -16,6 +16,7 @@ import msgspec
 
 from component_base.async_subprocesses import run_subprocess
 from component_base.size_limits import SizeLimitExceededError
+from contracts.cni_chaining import BUNDLED_FILE, CHAINED_FILE, MULTUS_FILE, network_request
 
 SUPPORTED_VERSIONS = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 PLUGIN_TIMEOUT = 120.0
@@ -76,7 +77,27 @@ def load_network_list(directory: str) -> CniNetworkConfigList:
         raise CniError(f"cni config directory {directory} cannot be read: {error.strerror}") from error
     if not names:
         raise CniError(f"no network config found in {directory}: cni plugin not initialized")
-    path = os.path.join(directory, names[0])
+    return load_network_file(os.path.join(directory, names[0]))
+
+
+def load_pod_networks(
+    directory: str, annotations: Mapping[str, str]
+) -> tuple[CniNetworkConfigList, CniNetworkConfigList | None]:
+    """Returns the list that attaches a pod with these annotations, and the bundled list if the first one extends it.
+
+    On the bundled network, only pods that request networks go through Multus. The others then start and stop even if
+    Multus or the apiserver is down. Raises CniError.
+    """
+    if not os.path.exists(os.path.join(directory, CHAINED_FILE)):
+        return load_network_list(directory), None
+    name = MULTUS_FILE if network_request(annotations) else CHAINED_FILE
+    network = load_network_file(os.path.join(directory, name))
+    bundled = load_network_file(os.path.join(directory, BUNDLED_FILE))
+    return network, None if network == bundled else bundled
+
+
+def load_network_file(path: str) -> CniNetworkConfigList:
+    """Loads one CNI network configuration. Raises CniError."""
     try:
         with open(path, encoding="utf-8") as file:
             return parse_network_list(file.read(), path)
@@ -104,7 +125,8 @@ def plugin_input(
     if runtime_config:
         config["runtimeConfig"] = runtime_config
     if previous is not None:
-        config["prevResult"] = previous
+        # Multus may have returned another version than that of the list to which it delegates.
+        config["prevResult"] = {**previous, "cniVersion": network.cniVersion}
     return config
 
 

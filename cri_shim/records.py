@@ -22,6 +22,8 @@ class SandboxRecord(msgspec.Struct, kw_only=True):
     netns: str = ""
     ips: list[str] = []
     network_list: str = ""
+    #: The bundled network's own list, if `network_list` extends it with Multus or chained plugins.
+    bundled_list: str = ""
     cni_result: str = ""
     stopped: bool = False
     #: The PID of the pause container; 0 if there is none, or until the sandbox is complete.

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 from component_base.rpc import CallContext, Code, RpcError, ignore_missing
 from cri_shim import views
-from cri_shim.cni import CniError, load_network_list
+from cri_shim.cni import CniError, load_pod_networks
 from cri_shim.containers.containers import ContainerLifecycle
 from cri_shim.containers.processes import ContainerCommandRunner
 from cri_shim.runtime_backend import RuntimeBackend
@@ -220,7 +220,8 @@ class RuntimeService:
         response.status.conditions.add(type="RuntimeReady", status=True)
         network = response.status.conditions.add(type="NetworkReady", status=True)
         try:
-            shim.cni.check_plugins(await asyncio.to_thread(load_network_list, shim.settings.cni_conf_dir))
+            default_network, _bundled = await asyncio.to_thread(load_pod_networks, shim.settings.cni_conf_dir, {})
+            shim.cni.check_plugins(default_network)
         except CniError as error:
             network.status = False
             network.reason = "NetworkPluginNotReady"

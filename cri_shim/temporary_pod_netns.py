@@ -8,8 +8,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
+from contracts.cni_chaining import BUNDLED_FILE
 from cri_shim import linux_syscalls
-from cri_shim.cni import CniAttachment, CniClient, CniError, load_network_list, pod_ips
+from cri_shim.cni import CniAttachment, CniClient, CniError, load_network_file, pod_ips
 
 T = TypeVar("T")
 #: Constant, so that the next test releases the address of one that was killed.
@@ -30,7 +31,7 @@ class TemporaryPodNetns:
 
 @asynccontextmanager
 async def attach_temporary_pod_netns(conf_dir: Path, bin_dir: Path) -> AsyncIterator[TemporaryPodNetns]:
-    """Creates a temporary network namespace, attaches it to the pod network through CNI, and yields it.
+    """Creates a temporary network namespace, attaches it to the bundled pod network through CNI, and yields it.
 
     A node can have only one at a time. Raises OSError, also if a CNI plugin fails.
     """
@@ -38,7 +39,7 @@ async def attach_temporary_pod_netns(conf_dir: Path, bin_dir: Path) -> AsyncIter
     descriptor = await linux_syscalls.anonymous_netns()
     attachment = CniAttachment(CONTAINER_ID, f"/proc/{os.getpid()}/fd/{descriptor}", "eth0", {"IgnoreUnknown": "1"}, {})
     try:
-        network = await asyncio.to_thread(load_network_list, str(conf_dir))
+        network = await asyncio.to_thread(load_network_file, str(conf_dir / BUNDLED_FILE))
         await cni.delete(network, replace(attachment, netns=""), None)
         result = await cni.add(network, attachment)
         try:

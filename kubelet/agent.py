@@ -25,6 +25,7 @@ from kubelet.images.pull import ImagePuller
 from kubelet.images.pull_manager import ImagePullManager
 from kubelet.images.pull_records import PullRecords
 from kubelet.machine_info import MachineInfo
+from kubelet.node.cni_chaining import CniChaining
 from kubelet.pod import Pod
 from kubelet.prober.probes import run_probe
 from kubelet.prober.workers import ProbeManager
@@ -100,6 +101,8 @@ class KubeletAgent:
         self.cgroups = CgroupManager()
         self.swap_bytes = machine.swap_bytes if settings.memory_swap_behavior == "LimitedSwap" else 0
         self.sysctls = allowed_sysctls(machine.kernel, settings.allowed_unsafe_sysctls)
+        warn_about_cni = partial(self.event, WARNING, "InvalidCNIConfig")
+        self.cni_chaining = CniChaining(settings.cni_conf_dir, settings.cni_chaining_dir, clock, warn_about_cni)
         self.network_policy_gate = NetworkPolicyGate(settings.network_policy_socket, settings.hostname, clock)
 
     def _create_volume_managers(self, refresh: Callable[[str], None]) -> None:

@@ -195,6 +195,7 @@ class KubeletService:
             self._node_status.run,
             self._node_status.watch_node,
             self._node_status.reconcile_network,
+            agent.cni_chaining.run,
             once_registered(lambda: lease.run(lambda: agent.state.uid)),
             agent.services.run,
             once_registered(watch_pods),

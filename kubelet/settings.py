@@ -86,6 +86,9 @@ class KubeletSettings:
     cni_conf_dir: Path | None = flag_field(
         None, "write the bridge network's configuration here once the podCIDR is known"
     )
+    cni_chaining_dir: Path | None = flag_field(
+        None, "publish that configuration here, and use the chained plugins and Multus that are installed on top of it"
+    )
     network_policy_socket: Path | None = flag_field(None, "where kube_proxy confirms the NetworkPolicies of new pods")
     node_readiness_urls: tuple[str, ...] = flag_field(
         (), "HTTP URLs that must succeed before a node that was not Ready at the start becomes Ready; 45 s at most"

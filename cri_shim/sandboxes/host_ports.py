@@ -43,7 +43,7 @@ async def _restore(core: ShimContext, record: SandboxRecord) -> bool:
         if record.stopped or not record.network_list or not record.cni_result:
             return True
         try:
-            network = parse_network_list(record.network_list, "the sandbox's record")
+            network = parse_network_list(record.bundled_list or record.network_list, "the sandbox's record")
             await core.cni.restore_port_mappings(network, attachment, json.loads(record.cni_result))
         except (CniError, OSError) as error:
             logger.warning("cannot restore the host ports of sandbox %s: %s", record.id, error)

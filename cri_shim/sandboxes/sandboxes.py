@@ -15,7 +15,7 @@ from component_base.arp import ETHERNET, build_gratuitous_arp
 from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls
 from cri_shim.backend import SandboxBackend
-from cri_shim.cni import CniAttachment, CniError, load_network_list, parse_network_list, pod_ips
+from cri_shim.cni import CniAttachment, CniError, load_network_list, load_pod_networks, parse_network_list, pod_ips
 from cri_shim.records import SandboxRecord
 from cri_shim.sandboxes import sandbox_files
 from cri_shim.shim_context import ShimContext
@@ -104,11 +104,14 @@ class SandboxLifecycle:
         )
         if config.linux.security_context.namespace_options.network != cri.NODE:
             try:
-                network = await asyncio.to_thread(load_network_list, shim.settings.cni_conf_dir)
+                directory = shim.settings.cni_conf_dir
+                network, bundled = await asyncio.to_thread(load_pod_networks, directory, config.annotations)
                 shim.cni.check_plugins(network)
             except CniError as error:
                 raise RpcError(Code.UNKNOWN, f"failed to setup network for sandbox: {error}") from error
             record.network_list = network.to_json()
+            if bundled is not None:
+                record.bundled_list = bundled.to_json()
         try:
             await self._backend.create(record, config)
             # CNI and runc each take a tenth of a second and are independent, so they run in parallel.
@@ -191,9 +194,13 @@ class SandboxLifecycle:
             await self._shim.cni.delete(network, attachment, result)
         except CniError as error:
             # An uninstalled provider would fail forever, and the pod could never move to the new network.
-            if not await self._is_replaced(network.name):
+            if not record.bundled_list and not await self._is_replaced(network.name):
                 raise
-            logger.warning("sandbox %s leaves the former network %s uncleanly: %s", record.id, network.name, error)
+            logger.warning("sandbox %s leaves the network %s uncleanly: %s", record.id, network.name, error)
+        if record.bundled_list:
+            # While Multus' daemon is down, as after a reboot, its DEL succeeds without releasing the IP or host ports.
+            bundled = parse_network_list(record.bundled_list, "the sandbox's record")
+            await self._shim.cni.delete(bundled, attachment, result)
         await asyncio.to_thread(linux_syscalls.remove_namespace, record.netns)
         record.network_list = ""
         if record.id in self._shim.store.sandboxes:

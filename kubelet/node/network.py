@@ -15,6 +15,7 @@ from pathlib import Path
 
 from component_base.async_subprocesses import run_subprocess
 from component_base.durability import write_file
+from contracts.cni_chaining import BUNDLED_FILE
 from contracts.packet_marks import forward_matches
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from kubelet.node import pod_mtu
@@ -22,7 +23,6 @@ from kubelet.node.bridge import repair_pod_bridge
 
 log = logging.getLogger(__name__)
 
-CNI_CONFIG_FILE = "10-skiff.conflist"
 SYSCTLS = {"net/ipv4/ip_forward": "1", "net/bridge/bridge-nf-call-iptables": "1"}
 IPV6_SYSCTLS = {"net/ipv6/conf/all/forwarding": "1", "net/bridge/bridge-nf-call-ip6tables": "1"}
 
@@ -106,7 +106,7 @@ async def setup_pod_network(
     await asyncio.to_thread(set_sysctls, pod_cidrs)
     if cni_conf_dir is not None:
         cni_config = render_cni_config(pod_cidrs, ipam_dir, mtu).encode()
-        if await asyncio.to_thread(write_file, cni_conf_dir / CNI_CONFIG_FILE, cni_config, 0o644):
+        if await asyncio.to_thread(write_file, cni_conf_dir / BUNDLED_FILE, cni_config, 0o644):
             log.info("wrote the CNI configuration for pod CIDR %s", ", ".join(pod_cidrs))
         await repair_pod_bridge(pod_cidrs, cluster_cidrs, ipam_dir / NETWORK)
         if mtu:

@@ -12,6 +12,7 @@ from component_base.backoff import Backoff
 from component_base.nft_monitor import watch_chain
 from component_base.source_version import source_hash
 from component_base.tasks import wait_at_most
+from contracts.cni_chaining import BUNDLED_FILE, CHAINED_FILE, MULTUS_FILE
 from contracts.pod_network import parse_record, tunnel_ips
 from kinds.parts.resource_validation import is_extended_resource
 from kubeclient.informer import Informer
@@ -156,6 +157,7 @@ class NodeStatusManager:
         cluster_cidrs = [c for c in settings.cluster_cidr.split(",") if c]
         mtu = self._mtu
         await network.setup_pod_network(cidrs, settings.cni_conf_dir, settings.root / "cni", cluster_cidrs, mtu)
+        await self._agent.cni_chaining.sync()
         self._configured_mtu = mtu
         self._configured_cidrs = tuple(cidrs)
         try:
@@ -271,7 +273,8 @@ class NodeStatusManager:
                 self._on_registered(created, body["status"])
                 if self._settings.cni_conf_dir is not None and not self._settings.pod_cidr:
                     # Pods must wait for this Node's podCIDR: an earlier Node's may have been reassigned.
-                    (self._settings.cni_conf_dir / network.CNI_CONFIG_FILE).unlink(missing_ok=True)
+                    for name in (BUNDLED_FILE, MULTUS_FILE, CHAINED_FILE):
+                        (self._settings.cni_conf_dir / name).unlink(missing_ok=True)
                     self._state.network_error = "the node has no podCIDR yet"
                 log.info("registered node %s", self._settings.hostname)
                 return

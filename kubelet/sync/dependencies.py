@@ -18,6 +18,7 @@ from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.dra_manager import DraManager
 from kubelet.events import KubeletEventRecorder
 from kubelet.images.pull import ImagePuller
+from kubelet.node.cni_chaining import CniChaining
 from kubelet.pod import Pod
 from kubelet.prober.workers import ProbeManager
 from kubelet.settings import KubeletSettings
@@ -77,6 +78,7 @@ class KubeletDependencies(Protocol):
     prober: ProbeManager
     stopper: PodStopper
     cgroups: CgroupManager
+    cni_chaining: CniChaining
     network_policy_gate: NetworkPolicyGate
 
     def node_properties(self) -> NodeProperties: ...

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from apimachinery.errors import StatusError
 from component_base.processes import read_text_or_empty
+from contracts.cni_chaining import network_request
 from kubelet import metrics
 from kubelet.backoff import KeyedBackoff
 from kubelet.containers.cgroups import pod_cgroup_path
@@ -127,6 +128,7 @@ class PodActionExecutor:
             if actions.create_sandbox:
                 await self._deps.dra_manager.prepare(pod)
                 metrics.STARTED_PODS.inc()
+                self._check_network_request(pod)
                 sandbox_id = await self._deps.runtime.run_sandbox(config, handler)
                 ips = sandbox_ips((await self._deps.runtime.sandbox_status(sandbox_id)).status)
                 result.changed = True
@@ -152,6 +154,22 @@ class PodActionExecutor:
             self._deps.events.event(pod_reference(pod), WARNING, "FailedCreatePodSandBox", message)
         result.retry_at = self._deps.clock.now() + SANDBOX_RETRY
         return None
+
+    def _check_network_request(self, pod: Pod) -> None:
+        """Keeps a pod from silently lacking the networks that it requests from Multus.
+
+        With CNI chaining, raises ContainerConfigError until Multus is configured. Without it, the pod starts with a
+        warning, since it would start on any other cluster that lacks Multus.
+        """
+        deps = self._deps
+        annotation = network_request(pod.metadata.annotations or {})
+        if not annotation or pod.spec.hostNetwork or deps.settings.cni_conf_dir is None:
+            return
+        if not deps.cni_chaining.is_enabled:
+            message = f"Annotation {annotation} is ignored: it needs Multus and `skiff up --cni-chaining`"
+            deps.events.event(pod_reference(pod), WARNING, "NetworkNotAttached", message)
+        elif not deps.cni_chaining.has_multus:
+            raise ContainerConfigError(f"annotation {annotation} needs Multus, which is not configured on this node")
 
     async def _runtime_handler(self, pod: Pod, runtime_pod: RuntimePod) -> str:
         """Returns the handler of the pod's RuntimeClass, "" for the default. Raises StatusError for an

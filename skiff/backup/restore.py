@@ -206,6 +206,7 @@ def _restored_settings(
         pool_file=(current or config).pool_file,
         standard_paths=(current or config).standard_paths,
         standard_containerd_socket=(current or config).standard_containerd_socket,
+        cni_chaining=(current or config).cni_chaining,
         # The restored objects include the replacements of that time.
         disabled_addons=backup.config.disabled_addons,
         addon_changes={},

@@ -45,3 +45,9 @@ STANDARD_CONTAINERD_SOCKET = click.option(
     help="Link /run/containerd/containerd.sock to this node's containerd, for node agents. Off by default, since "
     "Docker needs that path.",
 )
+CNI_CHAINING = click.option(
+    "--cni-chaining/--no-cni-chaining",
+    default=None,
+    help="Let Multus and chained CNI plugins extend this node's pod network, for example with an interface on the LAN. "
+    "Off by default.",
+)

@@ -13,7 +13,7 @@ from component_base.rpc import RpcError
 from contracts import addons
 from skiff.backup import volume_data
 from skiff.commands import up
-from skiff.commands.addon_options import STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
+from skiff.commands.addon_options import CNI_CHAINING, STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
 from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, ConfigurableCommand
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.findings import print_findings
@@ -77,6 +77,7 @@ from skiff.sized_volumes import pool_file
 @PODS
 @STANDARD_PATHS
 @STANDARD_CONTAINERD_SOCKET
+@CNI_CHAINING
 @CLOCK_STEP_DELAY
 @POOL_SIZE
 @POOL_FILE

@@ -21,7 +21,7 @@ from cri_shim.entry import check_docker
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.backup import volume_data
 from skiff.backup.file_move_journal import check_finished
-from skiff.commands.addon_options import DISABLE, STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
+from skiff.commands.addon_options import CNI_CHAINING, DISABLE, STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
 from skiff.commands.config_file import saved_settings
 from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, ConfigurableCommand
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
@@ -170,6 +170,7 @@ PODS = click.option(
 @DISABLE
 @STANDARD_PATHS
 @STANDARD_CONTAINERD_SOCKET
+@CNI_CHAINING
 @click.option(
     "--volumes-dir",
     type=click.Path(file_okay=False, resolve_path=True),

@@ -304,7 +304,7 @@ def cri_shim(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         f"--root={layout.shim}",
         f"--state={layout.shim_state}",
         f"--cni-conf-dir={CNI_CONF if has_external_cni else layout.cni_configuration}",
-        f"--cni-bin-dir={CNI_BIN},{cni_directory()}" if has_external_cni else f"--cni-bin-dir={cni_directory()}",
+        f"--cni-bin-dir={','.join(map(str, cni_search_path(settings)))}",
         *([f"--netns-dir={standard_paths.NETNS}"] if settings.uses_standard_paths(layout) else []),
         *([f"--registry-mirrors={mirrors}"] if mirrors else []),
         *(f"--{name}={value}" for name, value in peer_image_flags(settings, layout).items()),
@@ -363,6 +363,8 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         flags.append(f"--clock-step-delay={settings.clock_step_delay}")
     if _uses_standard_static_pods(settings, layout):
         flags.append(f"--pod-manifest-path={standard_paths.STATIC_PODS}")
+    if uses_cni_chaining(settings):
+        flags.append(f"--cni-chaining-dir={CNI_CONF}")
     if settings.behind_nat:
         flags.append("--behind-nat=true")
     if settings.node_taints:
@@ -456,6 +458,20 @@ def runtime_endpoint(node: ClusterSettings, layout: Layout) -> str:
     """Returns the URL at which the kubelet reaches CRI."""
     socket = layout.containerd_socket if node.container_runtime == "containerd" else layout.cri_socket
     return node.extra_config.get("kubelet.container-runtime-endpoint", f"unix://{socket}")
+
+
+def uses_cni_chaining(settings: ClusterSettings) -> bool:
+    """Returns whether `--cni-chaining` applies. With another CNI provider, the runtime reads /etc/cni/net.d anyway."""
+    return settings.cni_chaining and settings.pods and addons.CNI not in settings.disabled_addons
+
+
+def cni_search_path(settings: ClusterSettings) -> list[Path]:
+    """Returns the directories in which the runtime looks for CNI plugins, in order."""
+    if addons.CNI in settings.disabled_addons:
+        return [CNI_BIN, cni_directory()]
+    if uses_cni_chaining(settings):
+        return [cni_directory(), CNI_BIN]  # another provider's leftovers must not replace the bundled plugins
+    return [cni_directory()]
 
 
 def cni_directory() -> Path:

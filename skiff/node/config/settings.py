@@ -347,6 +347,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     #: The default for a new node in the default state directory. Older clusters' drivers name skiff's own directory.
     standard_paths_by_default: bool = False
     standard_containerd_socket: bool = False  # whether /run/containerd/containerd.sock leads to this node's containerd
+    cni_chaining: bool = False  # whether Multus and chained CNI plugins may extend the bundled pod network
 
     @property
     def dns_ip(self) -> str:

@@ -80,12 +80,13 @@ def _containerd_config(settings: ClusterSettings, layout: Layout, hosts_director
         if problem := untrusted_writer(path):  # a drop-in names programs that run as root
             raise CommandError(problem)
     has_external_cni = CNI in settings.disabled_addons
+    has_other_plugins = has_external_cni or component_processes.uses_cni_chaining(settings)
     text = containerd_config(
         root=str(layout.containerd_root),
         state=str(layout.containerd_state),
         socket=str(layout.containerd_socket),
         cri_plugin=settings.container_runtime == "containerd",
-        cni_bin_dir=str(standard_paths.CNI_BIN if has_external_cni else component_processes.cni_directory()),
+        cni_bin_dir=str(standard_paths.CNI_BIN if has_other_plugins else component_processes.cni_directory()),
         cni_conf_dir=str(standard_paths.CNI_CONF if has_external_cni else layout.cni_configuration),
         registry_hosts_dir=str(hosts_directory),
     )

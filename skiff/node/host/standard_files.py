@@ -12,7 +12,7 @@ from pathlib import Path
 
 from component_base import mount_table, subprocesses
 from component_base.durability import final_name, rename, write_file
-from contracts import pod_pause, system_oom
+from contracts import cni_chaining, pod_pause, system_oom
 from contracts.addons import CNI
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, standard_paths
@@ -21,6 +21,7 @@ from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.node.config.standard_paths import is_link_to
 from skiff.node.host import created_resources
 from skiff.node.host.created_resources import DIRECTORY, FILE, REPLACED_DIRECTORY
+from skiff.node.host.file_permissions import untrusted_writer
 
 #: What skiff's kubelet creates in its root directory.
 KUBELET_ENTRIES = (
@@ -39,6 +40,8 @@ KUBELET_ENTRIES = (
 )
 #: The plugins that CNI providers expect on the host.
 REFERENCE_PLUGINS = ("bandwidth", "bridge", "host-local", "loopback", "portmap", "ptp", "tuning")
+#: The plugins that NetworkAttachmentDefinitions name.
+ATTACHMENT_PLUGINS = ("dhcp", "host-device", "ipvlan", "macvlan", "sbr", "static", "vlan", "vrf")
 
 
 def check(node: ClusterSettings, stored: ClusterSettings | None, layout: Layout, is_running: bool) -> None:
@@ -60,14 +63,35 @@ def check(node: ClusterSettings, stored: ClusterSettings | None, layout: Layout,
                 f"--standard-containerd-socket: {socket} belongs to another containerd; "
                 "unless Docker needs that, run `systemctl disable --now containerd`"
             )
+    if node.cni_chaining:
+        _check_cni_chaining(node, layout)
+
+
+def _check_cni_chaining(node: ClusterSettings, layout: Layout) -> None:
+    if not node.pods:
+        raise CommandError("--cni-chaining: this node runs no pods")
+    if is_rootless():
+        raise CommandError(f"--cni-chaining: a rootless node has no access to the LAN or to {standard_paths.CNI_BIN}")
+    if not node.uses_standard_paths(layout) and not _wants_standard_paths(node, layout):
+        raise CommandError(
+            "--cni-chaining needs standard paths; run `skiff down`, and then pass --standard-paths too, "
+            "or pass --no-cni-chaining"
+        )
+    for directory in (standard_paths.CNI_CONF, standard_paths.CNI_BIN):
+        if directory.exists() and (problem := untrusted_writer(directory)):  # their plugins run as root
+            raise CommandError(f"--cni-chaining: {problem}")
+
+
+def _wants_standard_paths(node: ClusterSettings, layout: Layout) -> bool:
+    if node.standard_paths is not None:
+        return node.standard_paths
+    is_new = not (layout.kubelet / "pods").exists() and "kubelet.root-dir" not in node.extra_config
+    return node.standard_paths_by_default and is_new and layout.state == DEFAULT_STATE
 
 
 def install(node: ClusterSettings, layout: Layout, report: Callable[[str], None]) -> None:
     """Creates the links, files and directories that the settings ask for. One that is taken only causes a warning."""
-    is_new = not (layout.kubelet / "pods").exists() and "kubelet.root-dir" not in node.extra_config
-    by_default = node.standard_paths_by_default and is_new and layout.state == DEFAULT_STATE
-    is_desired = by_default if node.standard_paths is None else node.standard_paths
-    if node.pods and (is_desired or _staging(layout).exists()):
+    if node.pods and (_wants_standard_paths(node, layout) or _staging(layout).exists()):
         _create_kubelet_root(layout)
     if node.standard_paths is False:
         release(layout)
@@ -93,11 +117,28 @@ def _steps(node: ClusterSettings, layout: Layout) -> Iterator[Callable[[], None]
         yield _share_netns_directory
     if node.standard_containerd_socket:
         yield partial(_link, layout, standard_paths.CONTAINERD_SOCKET, layout.containerd_socket)
+    # Copies, since installers in pods cannot overwrite a dangling link.
+    for source in (component_processes.cni_directory() / name for name in _plugins_to_copy(node)):
+        if source.exists():
+            yield partial(_write, layout, standard_paths.CNI_BIN / source.name, source.read_bytes(), 0o755)
+
+
+def _plugins_to_copy(node: ClusterSettings) -> tuple[str, ...]:
+    """Returns the plugins that /opt/cni/bin needs, since containerd 1 and Multus' daemon search only there."""
+    if node.cni_chaining:
+        return REFERENCE_PLUGINS + ATTACHMENT_PLUGINS
     if node.pods and node.container_runtime == "containerd" and CNI in node.disabled_addons:
-        # containerd 1 searches one directory. Copies, since installers in pods cannot overwrite a dangling link.
-        for source in (component_processes.cni_directory() / name for name in REFERENCE_PLUGINS):
-            if source.exists():
-                yield partial(_write, layout, standard_paths.CNI_BIN / source.name, source.read_bytes(), 0o755)
+        return REFERENCE_PLUGINS
+    return ()
+
+
+def end_cni_chaining(layout: Layout) -> None:
+    """Removes the files that the kubelet has written for `--cni-chaining`, if any. The kubelet must not be running."""
+    chained = layout.cni_configuration / cni_chaining.CHAINED_FILE
+    (layout.cni_configuration / cni_chaining.MULTUS_FILE).unlink(missing_ok=True)
+    if chained.exists():  # otherwise, a published file is another node's
+        (standard_paths.CNI_CONF / cni_chaining.PUBLISHED_FILE).unlink(missing_ok=True)
+        chained.unlink()
 
 
 def release(layout: Layout) -> None:

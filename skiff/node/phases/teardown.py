@@ -273,6 +273,8 @@ def _remove_files(context: TeardownContext) -> None:
     volumes = storage_checks.volumes_directory(layout)
     if not node_file_removal.keeps_volumes(layout):
         pool_file.delete(layout, context.report)
+    with suppress(OSError):
+        standard_files.end_cni_chaining(layout)
     for mount_point in node_file_removal.remove(layout):
         context.report(f"{mount_point} stays mounted, with all files that are not skiff's")
     if hosts := storage_checks.other_hosts(volumes):

@@ -8,9 +8,9 @@ from component_base.clock import SystemClock
 from contracts.addons import CNI
 from kubelet.entry import stop_all_pods
 from skiff.node.config import node_state
-from skiff.node.config.component_processes import runtime_endpoint
+from skiff.node.config.component_processes import runtime_endpoint, uses_cni_chaining
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import network
+from skiff.node.host import network, standard_files
 
 log = logging.getLogger(__name__)
 
@@ -21,8 +21,11 @@ MAX_GRACE_SECONDS = 30
 def prepare_kubelet_start(node: ClusterSettings, layout: Layout) -> None:
     """Stops all pods if the CNI provider has changed, so that the kubelet starts them in the new network.
 
+    Also removes the files of CNI chaining if that has been turned off.
     The container runtime must be running, and the kubelet must not. Blocks. Raises OSError or CommandError.
     """
+    if not uses_cni_chaining(node):
+        standard_files.end_cni_chaining(layout)
     is_external = CNI in node.disabled_addons
     if is_external == node_state.load(layout).has_external_cni:
         return

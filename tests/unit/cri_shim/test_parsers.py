@@ -228,7 +228,7 @@ def test_cni_plugins_get_supported_capabilities() -> None:
     assert "runtimeConfig" not in plain
     mapping = {"hostPort": 80, "containerPort": 8080, "protocol": "udp", "hostIP": ""}
     assert mapped["runtimeConfig"] == {"portMappings": [mapping]}
-    assert mapped["prevResult"] == {"ips": []}
+    assert mapped["prevResult"] == {"ips": [], "cniVersion": network.cniVersion}
     assert isinstance(attachment, CniAttachment)
 
 

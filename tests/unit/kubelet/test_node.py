@@ -12,6 +12,7 @@ import pytest
 
 from apimachinery.errors import StatusError
 from component_base.tasks import spawn
+from contracts.cni_chaining import BUNDLED_FILE, CHAINED_FILE
 from kubelet.agent import KubeletAgent
 from kubelet.eviction_thresholds import EvictionSettings
 from kubelet.machine_info import FilesystemStats, MachineInfo, read_machine_info
@@ -230,13 +231,14 @@ async def test_a_node_registers_becomes_ready_and_stays_deleted(tmp_path: Path) 
 @pytest.mark.parametrize("known", [False, True])
 async def test_pods_wait_for_pod_cidr(tmp_path: Path, known: bool) -> None:
     """The configuration is that of an earlier Node with this name."""
-    (tmp_path / network.CNI_CONFIG_FILE).write_text(network.render_cni_config(["10.244.0.0/24"], tmp_path))
+    for name in (BUNDLED_FILE, CHAINED_FILE):
+        (tmp_path / name).write_text(network.render_cni_config(["10.244.0.0/24"], tmp_path))
     bench = NodeHarness(tmp_path)
     if known:
         bench.api.put("/api/v1/nodes/node-1", {"kind": "Node", "metadata": {"name": "node-1"}, "spec": {}})
     task = spawn(bench.keeper.run(), "keeper")
     await bench.settle(1.0)
-    assert (tmp_path / network.CNI_CONFIG_FILE).exists() is known
+    assert (tmp_path / BUNDLED_FILE).exists() is (tmp_path / CHAINED_FILE).exists() is known
     assert bench.ready == 1, "static pods have waited, too; the runtime of these tests always has a network"
     task.cancel()
 

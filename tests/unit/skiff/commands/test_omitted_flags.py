@@ -44,6 +44,7 @@ EXAMPLES = {
     "disable": "--disable=dns",
     "standard-paths": "--no-standard-paths",
     "standard-containerd-socket": "--standard-containerd-socket",
+    "cni-chaining": "--cni-chaining",
     "volumes-dir": "--volumes-dir={}/volumes",
     "clock-step-delay": "--clock-step-delay=2h",
     "pool-size": "--pool-size=2Gi",

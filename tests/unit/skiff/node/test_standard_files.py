@@ -6,12 +6,14 @@ from typing import Any
 
 import pytest
 
+from contracts.cni_chaining import CHAINED_FILE, MULTUS_FILE, PUBLISHED_FILE
 from cri_shim.entry import CRI_PLUGIN, containerd_config
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, containerd_drop_ins, standard_paths
 from skiff.node.config.rootless import INSIDE_VARIABLE
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import directories, interoperability, node_file_removal, standard_files
+from skiff.node.host import directories, interoperability, network, node_file_removal, standard_files
+from skiff.node.supervisor import cni_switch
 
 
 @pytest.fixture(autouse=True)
@@ -188,3 +190,28 @@ def test_a_rootless_node_leaves_the_hosts_opt_alone(
     up(layout)
     assert standard_paths.CNI_CONF.is_dir()
     assert not (host / "opt").exists()
+
+
+def test_cni_chaining_needs_standard_paths_that_only_root_can_write(layout: Layout, tmp_path: Path) -> None:
+    with pytest.raises(CommandError, match="--standard-paths"):
+        up(Layout.of(tmp_path / "other"), cni_chaining=True)
+    standard_paths.CNI_BIN.mkdir(parents=True)
+    standard_paths.CNI_BIN.chmod(0o777)
+    with pytest.raises(CommandError, match="writable by other users"):
+        up(layout, cni_chaining=True)
+
+
+@pytest.mark.parametrize("settings", [{}, {"cni_chaining": True, "disabled_addons": ("cni",)}])
+def test_ending_cni_chaining_removes_only_this_nodes_files(
+    layout: Layout, monkeypatch: pytest.MonkeyPatch, settings: dict[str, Any]
+) -> None:
+    node = ClusterSettings(node_name="n", **settings)
+    monkeypatch.setattr(network, "remove_bridge", lambda _layout: None)
+    published, multus = (write(standard_paths.CNI_CONF / name) for name in (PUBLISHED_FILE, "00-multus.conf"))
+    layout.cni_configuration.mkdir(parents=True)
+    cni_switch.prepare_kubelet_start(node, layout)
+    assert published.exists(), "another node's"
+    for name in (CHAINED_FILE, MULTUS_FILE):
+        write(layout.cni_configuration / name)
+    cni_switch.prepare_kubelet_start(node, layout)
+    assert [*standard_paths.CNI_CONF.iterdir(), *layout.cni_configuration.iterdir()] == [multus]

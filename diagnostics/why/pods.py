@@ -10,6 +10,7 @@ from diagnostics.why import crashes, environment, files, images, log_errors, mes
 from diagnostics.why.container import Container, containers_of
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Finding, as_list, causes_first, likely, symptom
+from diagnostics.why.network_attachments import check_attachments
 from diagnostics.why.objects import (
     claim_names,
     condition,
@@ -30,7 +31,14 @@ STABLE_SECONDS = 20.0
 _MIN_MEMORY = Quantity.parse("4Mi")
 _NEVER_ENDS = re.compile(r"tail -[fF]|sleep (inf|\d{4})|while (true|:)|httpd -f|daemon off|\bnc -l|proxy\b")
 #: Warnings that do not keep a pod from starting.
-_HARMLESS_EVENTS = ("FailedScheduling", "Unhealthy", "BackOff", "DNSConfigForming", "FailedToRetrieveImagePullSecret")
+_HARMLESS_EVENTS = (
+    "FailedScheduling",
+    "Unhealthy",
+    "BackOff",
+    "DNSConfigForming",
+    "FailedToRetrieveImagePullSecret",
+    "NetworkNotAttached",
+)
 
 
 def check_pod(pod: Obj, evidence: Evidence) -> list[Finding]:
@@ -47,8 +55,10 @@ def check_pod(pod: Obj, evidence: Evidence) -> list[Finding]:
     is_ready = is_true(pod, "Ready")
     findings = [] if is_ready else as_list(*map(_tiny_memory_limit, containers)) or _node_problem(pod, evidence)
     findings = findings or as_list(*map(_check_container, containers)) or _job_sidecar(containers)
+    running = [container for container in containers if container.is_running]
+    if running and not is_simulated(pod):
+        findings = findings + as_list(check_attachments(pod))
     if is_ready:
-        running = [container for container in containers if container.is_running]
         return findings or as_list(*map(crashes.check_ready_container, running))
     findings = findings or [_not_ready(pod, containers, evidence)]
     effect = "has failed" if status.get("phase") == "Failed" else "is not ready"

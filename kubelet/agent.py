@@ -9,6 +9,7 @@ from component_base.tasks import wait_at_most
 from kubeclient.informer import Informer
 from kubelet import metrics
 from kubelet.api import ApiServerClient
+from kubelet.cni_chaining import CniChaining
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.config_inputs import NodeProperties
@@ -25,7 +26,6 @@ from kubelet.images.pull import ImagePuller
 from kubelet.images.pull_manager import ImagePullManager
 from kubelet.images.pull_records import PullRecords
 from kubelet.machine_info import MachineInfo
-from kubelet.node.cni_chaining import CniChaining
 from kubelet.pod import Pod
 from kubelet.prober.probes import run_probe
 from kubelet.prober.workers import ProbeManager

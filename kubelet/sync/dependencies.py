@@ -9,6 +9,7 @@ from apimachinery import Obj
 from component_base.clock import Clock
 from kubeclient.informer import Informer
 from kubelet.api import ApiServerClient
+from kubelet.cni_chaining import CniChaining
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.config_inputs import NodeProperties
@@ -18,7 +19,6 @@ from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.dra_manager import DraManager
 from kubelet.events import KubeletEventRecorder
 from kubelet.images.pull import ImagePuller
-from kubelet.node.cni_chaining import CniChaining
 from kubelet.pod import Pod
 from kubelet.prober.workers import ProbeManager
 from kubelet.settings import KubeletSettings

@@ -157,6 +157,11 @@ def test_the_samples_on_a_hardened_node(lan: AddonNetwork, tmp_path: Path) -> No
     reboot(lan, node)
     check_hub(lan, node, printer)
     check_no_leaked_ips(lan, node)
+    node.skiff("down")  # as systemd does at a shutdown
+    assert "multus" not in node.sh("ls /etc/cni/net.d"), "so the pod is there before Multus' file"
+    reboot(lan, node)
+    check_hub(lan, node, printer)
+    check_no_leaked_ips(lan, node)
 
     lan.kubectl("delete", "-nkube-system", "daemonset/kube-multus-ds", "--cascade=foreground")
     lan.kubectl("delete", "-nhome", "pods", "--all")

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from contracts.cni_chaining import BUNDLED_FILE, CHAINED_FILE, MULTUS_FILE, NETWORKS_ANNOTATION, PUBLISHED_FILE
-from kubelet.node.cni_chaining import RELOAD_SECONDS, CniChaining
+from kubelet.cni_chaining import RELOAD_SECONDS, CniChaining
 from kubelet.node.network import render_cni_config
 from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.harness import KubeletHarness

@@ -9,6 +9,7 @@ from component_base.tasks import wait_at_most
 from kubeclient.informer import Informer
 from kubelet import metrics
 from kubelet.api import ApiServerClient
+from kubelet.cni_chaining import CniChaining
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.config_inputs import NodeProperties
@@ -100,6 +101,8 @@ class KubeletAgent:
         self.cgroups = CgroupManager()
         self.swap_bytes = machine.swap_bytes if settings.memory_swap_behavior == "LimitedSwap" else 0
         self.sysctls = allowed_sysctls(machine.kernel, settings.allowed_unsafe_sysctls)
+        warn_about_cni = partial(self.event, WARNING, "InvalidCNIConfig")
+        self.cni_chaining = CniChaining(settings.cni_conf_dir, settings.cni_chaining_dir, clock, warn_about_cni)
         self.network_policy_gate = NetworkPolicyGate(settings.network_policy_socket, settings.hostname, clock)
 
     def _create_volume_managers(self, refresh: Callable[[str], None]) -> None:

@@ -9,6 +9,7 @@ from apimachinery import Obj
 from component_base.clock import Clock
 from kubeclient.informer import Informer
 from kubelet.api import ApiServerClient
+from kubelet.cni_chaining import CniChaining
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.config_inputs import NodeProperties
@@ -77,6 +78,7 @@ class KubeletDependencies(Protocol):
     prober: ProbeManager
     stopper: PodStopper
     cgroups: CgroupManager
+    cni_chaining: CniChaining
     network_policy_gate: NetworkPolicyGate
 
     def node_properties(self) -> NodeProperties: ...

@@ -1,5 +1,5 @@
 """What `skiff` uses of the apiserver: the supervisor rotates the audit log of an unprivileged apiserver."""
 
-from apiserver.audit.log_file import BROKER_VARIABLE, RotatedFile, RotationPolicy
+from apiserver.audit.log_file import BROKER_VARIABLE
 
-__all__ = ["BROKER_VARIABLE", "RotatedFile", "RotationPolicy"]
+__all__ = ["BROKER_VARIABLE"]

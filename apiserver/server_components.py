@@ -41,6 +41,7 @@ from apiserver.openapi.serve import OpenApiHandler
 from apiserver.options import Options
 from apiserver.own_problems import OwnProblems
 from apiserver.proxy import options as proxy
+from apiserver.proxy.ingress_traffic import IngressTrafficApi, query_node
 from apiserver.registry import metrics
 from apiserver.registry.admin_access import AdminAccess
 from apiserver.registry.objects import StoredObjects
@@ -69,7 +70,7 @@ from component_base.metrics_text import register_collector
 from component_base.rng import Rng, system_rng
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
-from contracts import history, problems
+from contracts import history, ingress_traffic, problems
 from kinds.resources import RESOURCES, require
 from serving.version import VERSION
 
@@ -152,6 +153,7 @@ class ServerComponents:
         limits = RequestLimits(reads, writes, values["request-timeout"])
         self._flow_control = FlowControl(values, reads + writes, objects, reflector, catalog, clock)
         self._auditing: AuditPipeline | None = None
+        self._ingress_traffic = IngressTrafficApi(objects, partial(query_node, self._proxies), clock)
         server_factory = self._server_factory(values)
         caching_authenticator = self._with_cache(authenticator)
         self._history, gate = self._build_history(), self._flow_control.limiter
@@ -185,6 +187,8 @@ class ServerComponents:
         """Returns the handler of a request for a group that is not in the datastore."""
         if exchange.target.group == history.GROUP and self._history:
             return self._history.api
+        if exchange.target.group == ingress_traffic.GROUP:
+            return self._ingress_traffic
         return self._aggregation.proxy_handler(exchange)
 
     def _watch_revocations(self, authenticator: RequestAuthenticator) -> Revocations:

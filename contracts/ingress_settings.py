@@ -3,6 +3,7 @@
 They are no component flags, so that they do not depend on which control-plane node is the leader.
 """
 
+import re
 from collections.abc import Mapping
 
 import msgspec
@@ -18,6 +19,12 @@ ACME_NAMESPACE = "skiff-acme"
 ACME_CERTIFICATE_TYPE = "skiff.dev/acme-certificate"
 #: The ConfigMap's key with the comma-separated CIDRs whose X-Forwarded-For and X-Forwarded-Proto are believed.
 TRUSTED_PROXIES_KEY = "ingressTrustedProxies"
+#: The comma-separated CIDRs of clients that all routes deny.
+DENY_FROM_KEY = "ingressDenyFrom"
+#: With the value `TO_FILE`, each node also writes its access log to a file.
+ACCESS_LOG_KEY, TO_FILE = "ingressAccessLog", "file"
+#: The value of the header Strict-Transport-Security.
+HSTS_KEY = "ingressHSTS"
 ACME_EMAIL_KEY, ACME_SERVER_KEY, ACME_CA_KEY = "acmeEmail", "acmeServer", "acmeCA"
 #: With the value "false", an Ingress, Gateway or ListenerSet gets no automatic certificates.
 ACME_ANNOTATION = "skiff.dev/acme"
@@ -32,6 +39,11 @@ class AcmeSettings(msgspec.Struct, frozen=True, omit_defaults=True):
     ca: str
     #: A restored copy serves its certificates, but its orders would count against the original's rate limits.
     is_suspended: bool = False
+
+
+def is_valid_hsts(value: str) -> bool:
+    """Returns whether a value is a Strict-Transport-Security header (RFC 6797) in its usual spelling."""
+    return bool(re.fullmatch(r"max-age=[0-9]{1,10}(; ?includeSubDomains)?(; ?preload)?", value))
 
 
 def secret_prefix(host: str) -> str:

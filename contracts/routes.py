@@ -25,6 +25,8 @@ NAMESPACE = "skiff-ingress"
 #: The Service through which requests for Ingresses reach the nodes' proxies.
 SERVICE = "ingress"
 SECRET_TYPE = "skiff.dev/routes"
+#: Annotations of a published Secret, with the `namespace/name` of the object it was made from.
+INGRESS_SOURCE, GATEWAY_SOURCE = "skiff.dev/ingress", "skiff.dev/gateway"
 #: The node's ports of the proxy for ports 80 and 443.
 HTTP_PORT, HTTPS_PORT = 10280, 10281
 #: Those for other ports of Gateways, and for all ports of a Gateway that has an address of its own.
@@ -312,6 +314,8 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     is_shadowed: bool = False
     #: Its endpoints serve in place of a Service that has none.
     fallback: RouteBackend | None = None
+    #: Its route in the access log; see `ingress_traffic.route_name`. For an Ingress, the proxy adds it.
+    source: str = ""
 
     @property
     def start_regex(self) -> str:

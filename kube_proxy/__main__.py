@@ -68,6 +68,7 @@ def flags() -> FlagSet:
     )
     flag_set.string("apiservers-file", "", "File to write all apiserver addresses to, for this node's components.")
     flag_set.string("http-proxy-dir", "", "Directory of the Ingress and Gateway proxy, which runs while routes exist.")
+    flag_set.string("access-log-file", "", "File for that proxy's access log, if the cluster's settings enable it.")
     help_text = "PORT=UID pairs. On these ports of the host, only that user and root may respond to the cluster."
     flag_set.add(Flag("host-port-owners", (), help_text, "strings", parse_port_owners, repeated=True))
     flag_set.boolean("cleanup", False, "Remove kube-proxy's nftables rules and routes, and exit.")
@@ -182,7 +183,8 @@ async def serve(values: FlagValues, stop: asyncio.Event) -> int:
     def is_healthy() -> bool:
         return all(proxier.is_healthy for proxier in proxiers)
 
-    health = ServiceHealthServer(is_healthy, "::" if any(network.v6 for network in networks) else "0.0.0.0")
+    has_v6 = any(network.v6 for network in networks)
+    health = ServiceHealthServer(is_healthy, "::" if has_v6 else "0.0.0.0")
     for network in networks:
         lb_ips = LoadBalancerIPs(network.v6) if values["configure-pod-routes"] else None
         proxiers.append(Proxier(informers, NftablesClient(), network, clock, min_sync_period, lb_ips, health))
@@ -206,7 +208,8 @@ async def serve(values: FlagValues, stop: asyncio.Event) -> int:
     if socket := values["network-policy-socket"]:
         tasks |= new_pod_tasks(Path(socket), networks, policies, clock)
     if directory := values["http-proxy-dir"]:
-        http = create_http_proxy(Path(directory), client, informers, clock, node, any(config.v6 for config in networks))
+        log_file = Path(values["access-log-file"]) if values["access-log-file"] else None
+        http = create_http_proxy(Path(directory), client, informers, clock, node, has_v6, log_file)
         first_syncs.append(http.first_sync)
         tasks["Ingresses"] = partial(http.run, informers)
     if values["secure-metrics-address"]:

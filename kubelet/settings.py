@@ -77,6 +77,7 @@ class KubeletSettings:
     image_service_endpoint: str = flag_field("", "CRI socket of the image service (default: the runtime's)")
     root: Path = Path("/var/lib/kubelet")
     volumes_dir: Path | None = flag_field(None, "directory of `standard` volumes (default: node-folders in --root-dir)")
+    ingress_traffic_socket: str = flag_field("", "kube-proxy's socket for the access log, which /ingress serves")
     storage_agent_command: str = flag_field("", "command that serves each connection to /storage on its standard input")
     deleted_volume_retention: float = flag_field(86_400.0, "how long the data of deleted `standard` volumes are kept")
     clock_step_delay: float = flag_field(DEFAULT_DELAY, "running time until a clock step ages deleted volumes")

@@ -14,13 +14,14 @@ from msgspec import Struct
 
 from apimachinery import Obj
 from apiserver.audit.legacy_format import format_legacy
-from apiserver.audit.log_file import RotatedFile, StdoutAuditLog
+from apiserver.audit.log_file import StdoutAuditLog
 from apiserver.audit.policy import VERSION
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import KubeconfigWebhook
 from component_base.backoff import exponential_delay
 from component_base.clock import Clock
 from component_base.metric_types import Counter
+from component_base.rotated_file import RotatedFile
 from component_base.safeguards import Safeguard
 from component_base.tasks import spawn, wait_at_most
 from component_base.token_buckets import TokenBuckets

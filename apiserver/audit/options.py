@@ -10,13 +10,12 @@ from apiserver.audit import policy
 from apiserver.audit.backends import AuditTruncationLimits, BatchOptions, BufferedBackend, LogBackend, WebhookBackend
 from apiserver.audit.log_file import (
     BROKER_VARIABLE,
-    RotatedFile,
-    RotationPolicy,
     StdoutAuditLog,
     SupervisorManagedLogFile,
 )
 from component_base.clock import Clock
 from component_base.flags import FlagValues
+from component_base.rotated_file import RotatedFile, RotationPolicy
 
 
 @dataclass(frozen=True, slots=True)

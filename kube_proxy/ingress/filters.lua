@@ -317,6 +317,11 @@ local function denial(txn, admission, host, later)
   return admission and admission.auth and refused_by(txn, admission.auth, host, later)
 end
 
+-- As in the path map, the route for the access log follows the backend.
+local function set_backend(txn, backend, rule)
+  txn:set_var("txn.backend", backend .. "~" .. (rule.source or "-"))
+end
+
 -- Applies the filters of a rule and chooses its backend.
 local function apply(txn, rule, outside_port, host, path)
   if rule.removes_headers then remove_nginx_headers(txn.http) end
@@ -365,7 +370,7 @@ local function apply(txn, rule, outside_port, host, path)
   if #later > 0 then txn:set_var("txn.answer", 1) end
   if #mirrors > 0 then txn:set_var("txn.mirror", 1) end
   if max_body then txn:set_var("txn.max_body", max_body) end
-  txn:set_var("txn.backend", share and share.backend .. (rule.way or "") or "status-500")
+  set_backend(txn, share and share.backend .. (rule.way or "") or "status-500", rule)
 end
 
 -- Of two access policies or auth requests, the one with the lower rate limit; nil if neither has a limit.
@@ -380,6 +385,7 @@ core.register_action("route", { "http-req" }, function(txn, number, outside_port
     txn:set_var("txn.backend", "status-" .. rule)
     return
   end
+  set_backend(txn, "status-500", rule) -- a denied request gets no backend, but belongs to the route
   local admission = rule.filters and rule.filters.admission
   local limit, auth_limit = stricter(nil, admission), stricter(nil, admission and admission.auth)
   for _, guard in ipairs(rule.guards or NONE) do

@@ -29,7 +29,7 @@ from kube_proxy.ingress.routing_tables import (
 
 CONFIG_FILE, LUA_FILE = "haproxy.cfg", "routes.lua"
 DEFAULT_CERT_FILE, ERROR_503_FILE = "default.pem", "503.http"
-TRUSTED_PROXIES_FILE = "trusted-proxies.list"
+TRUSTED_PROXIES_FILE, DENIED_CLIENTS_FILE = "trusted-proxies.list", "denied-clients.list"
 #: How long a client may stall while it sends a request or reads a response.
 CLIENT_TIMEOUT_SECONDS = 600
 #: The workers' empty chroot directory.
@@ -90,6 +90,10 @@ class HaproxySetup:
     v6: bool = False
     #: The CIDRs whose forwarding headers are accepted.
     trusted_proxies: tuple[str, ...] = ()
+    #: The CIDRs of clients that no route serves.
+    denied_clients: tuple[str, ...] = ()
+    #: The Strict-Transport-Security header of HTTPS responses, if any.
+    hsts: str = ""
 
     def public_bind(self, port: int) -> str:
         """Returns the `bind` argument of a port. `rules/listener_guard.py` recognizes the socket by `transparent`."""
@@ -156,6 +160,8 @@ def build_config(
     }
     if setup.ports_in_use:
         contents[PORTS_IN_USE_FILE] = " ".join(map(str, sorted(setup.ports_in_use)))
+    if setup.denied_clients:
+        contents[DENIED_CLIENTS_FILE] = "".join(f"{cidr}\n" for cidr in setup.denied_clients)
     frontends = [
         _render_frontends(port, routing, contents, setup) for port in sorted(routing.ports.keys() - setup.ports_in_use)
     ]
@@ -185,6 +191,10 @@ def validate_document(document: RoutesDocument) -> None:
 
 def _render_template(template: str, /, **values: object) -> str:
     return _TEMPLATES[template].substitute(values)
+
+
+def _render_denial(template: str, setup: HaproxySetup) -> str:
+    return _render_template(template, file=f"{setup.directory}/{DENIED_CLIENTS_FILE}") if setup.denied_clients else ""
 
 
 def _render_global(setup: HaproxySetup) -> str:
@@ -227,16 +237,17 @@ def _render_frontends(port: int, routing: RoutingTables, contents: dict[str, str
         return _render_http_frontend(
             name, setup.public_bind(port), port, listeners[0].clients, routing, contents, setup
         )
+    reject = _render_denial("reject", setup)
     if not has_tls:
         return _render_template(
-            "tcp", name=name, bind=setup.public_bind(port), first="", table=table, is_encrypted="no"
+            "tcp", name=name, bind=setup.public_bind(port), first=reject, table=table, is_encrypted="no"
         )
     sections = [
         _render_template(
             "tcp",
             name=name,
             bind=setup.public_bind(port),
-            first=_render_template("hello"),
+            first=reject + _render_template("hello"),
             table=table,
             is_encrypted="yes",
         )
@@ -296,7 +307,8 @@ def _render_http_frontend(
     values["challenges"] = (
         _render_template("challenges", port=port, map=file) if port in routing.challenge_ports else ""
     )
-    values |= {"read_forwarded": "", "write_forwarded": ""}
+    values |= {"read_forwarded": "", "write_forwarded": "", "deny": _render_denial("deny", setup)}
+    values["hsts"] = _render_template("hsts", value=setup.hsts) if setup.hsts else ""
     if setup.trusted_proxies:
         contents[TRUSTED_PROXIES_FILE] = "".join(f"{cidr}\n" for cidr in setup.trusted_proxies)
         values["read_forwarded"] = _render_template("read_forwarded", file=f"{setup.directory}/{TRUSTED_PROXIES_FILE}")

@@ -6,6 +6,7 @@ which talk to clients, run unprivileged and see no files.
 
 import asyncio
 import contextlib
+import fcntl
 import grp
 import os
 import pwd
@@ -25,6 +26,10 @@ from kube_proxy.ingress.haproxy import CHROOT_DIR, CONFIG_FILE
 WORKER_USERS = ("haproxy", "nobody")
 LOG_FILE = "haproxy.log"
 MASTER_SOCKET = "master.sock"
+#: The named pipe for the access log. All workers inherit it, and it keeps its lines while kube-proxy restarts.
+LOG_PIPE = "access.pipe"
+#: The largest size that needs no privileges: about 5,000 lines.
+LOG_PIPE_BYTES = 1 << 20
 #: The most Runtime API commands per line.
 MAX_COMMANDS = 100
 MALLOC_TRIM_BYTES = 64 << 20
@@ -94,12 +99,57 @@ class HaproxyProcess:
             await self._wait_for_master()
             os.kill(pid, signal.SIGUSR2)
         else:
-            self._child = child = await self._spawn("-W")
-            try:
-                self._write_pid_file(child.pid)
-            except OSError:
-                child.kill()  # it could not be found without a PID file
-                raise
+            await self._start()
+        await self._wait_for_new_worker(old_worker)
+        if pid and not self._has_log_pipe(pid):
+            await self._replace_master(pid)
+
+    async def _start(self, *arguments: str) -> None:
+        pipe = self.open_log_pipe()
+        try:
+            master_socket = f"{self.directory / MASTER_SOCKET},mode,600"
+            self._child = child = await self._spawn("-W", "-S", master_socket, *arguments, stdin=pipe)
+        finally:
+            os.close(pipe)
+        try:
+            self._write_pid_file(child.pid)
+        except OSError:
+            child.kill()  # it could not be found without a PID file
+            raise
+
+    def open_log_pipe(self) -> int:
+        """Returns a non-blocking descriptor of the access log's pipe, which never reads an end. Raises OSError."""
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with contextlib.suppress(FileExistsError):
+            os.mkfifo(self.directory / LOG_PIPE, 0o600)
+        pipe = os.open(self.directory / LOG_PIPE, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+        with contextlib.suppress(OSError):  # the host's limits may only allow the default size
+            fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, LOG_PIPE_BYTES)
+        return pipe
+
+    def _has_log_pipe(self, pid: int) -> bool:
+        try:
+            return os.readlink(f"/proc/{pid}/fd/0") != os.devnull
+        except OSError:
+            return True  # without certainty, each reload would replace the master
+
+    async def _replace_master(self, pid: int) -> None:
+        """Replaces a master of an earlier version of skiff, since no reload can give it the pipe. Raises HaproxyError.
+
+        The new master takes over the listening sockets. The old one exits when its last connection ends.
+        """
+        old_worker = await self.worker_pid()
+        await self._wait_for_master()
+        try:
+            await self._start("-x", str(self.directory / ADMIN_SOCKET), "-sf", str(pid))
+            await self._wait_for_new_worker(old_worker)
+        except (HaproxyError, OSError):
+            if self.pid != pid:  # nobody would find it again, and it would keep the ports
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGTERM)
+            raise
+
+    async def _wait_for_new_worker(self, old_worker: str) -> None:
         for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS)):
             if await self.worker_pid() not in ("", old_worker):
                 return
@@ -128,18 +178,20 @@ class HaproxyProcess:
     async def worker_pid(self) -> str:
         """Returns the PID of the worker that serves the Runtime API, or ""."""
         try:
-            response = await self.command("show info")
+            return (await self.worker_info()).get("Pid", "")
         except HaproxyError:
             return ""
-        return next((line.removeprefix("Pid: ") for line in response.splitlines() if line.startswith("Pid: ")), "")
 
-    async def _spawn(self, mode: str) -> subprocesses.Process:
+    async def worker_info(self) -> dict[str, str]:
+        """Returns the fields of the Runtime API's `show info`. Raises HaproxyError."""
+        return dict(line.partition(": ")[::2] for line in (await self.command("show info")).splitlines())
+
+    async def _spawn(self, mode: str, *arguments: str, stdin: int = subprocess.DEVNULL) -> subprocesses.Process:
         """Starts haproxy.
 
         Its output goes to a log file, since each reload logs five lines. Validation truncates the file.
         """
-        master_args = ["-S", f"{self.directory / MASTER_SOCKET},mode,600"] if mode == "-W" else []
-        command = ["haproxy", mode, *master_args, "-f", str(self.directory / CONFIG_FILE)]
+        command = ["haproxy", mode, "-f", str(self.directory / CONFIG_FILE), *arguments]
         log = self.directory / LOG_FILE
         if mode == "-c":
             log.write_bytes(b"")
@@ -148,7 +200,7 @@ class HaproxyProcess:
                 return await asyncio.to_thread(
                     subprocesses.start,
                     command,
-                    stdin=subprocess.DEVNULL,
+                    stdin=stdin,
                     stdout=output,
                     stderr=output,
                     start_new_session=True,

@@ -19,6 +19,7 @@ from contracts.hostname_ownership import EVERY_NAMESPACE, HostClaim, host_patter
 from contracts.nginx_locations import LocationList, location_lists
 from kube_proxy.ingress.native_filters import native_rules
 from kube_proxy.ingress.tenant_rules import TenantRules, hostless_listeners
+from kube_proxy.ingress.traffic import NO_ROUTE
 
 TABLE_FILE, PATH_MAP_FILE = "routes.table", "paths.map"
 #: Terminates an exact path in the map, where a prefix ends with `/`. No request that is served has it in its path.
@@ -27,6 +28,8 @@ EXACT_PATH_SUFFIX = "/../"
 NGINX_SUFFIX = "~nginx"
 #: Follows a backend in the map whose section has the rules of `native_filters.py`.
 FILTERS_SUFFIX = "~filters"
+#: Between a backend and its suffixes comes the route for the access log, after this character.
+SOURCE_SEPARATOR = "~"
 #: For one host. Each section makes every reload slower.
 MAX_FILTER_SECTIONS = 256
 #: HAProxy rejects a map with a line that does not fit its buffer.
@@ -439,7 +442,8 @@ def _add_to_path_map(
             if section.rules:
                 value += f":{short_sha256(repr(section.rules))}"
                 filtering[value] = section
-                value += FILTERS_SUFFIX
+            value += SOURCE_SEPARATOR + safe_token(rule.source or NO_ROUTE)
+            value += FILTERS_SUFFIX if section.rules else ""
             entries.setdefault(safe_token(host + path), value + (NGINX_SUFFIX if _removes_headers(rule) else ""))
         except ValueError:
             return False
@@ -452,7 +456,8 @@ def _add_to_path_map(
 
 def _path_map_section(rule: routes.RouteRule) -> BackendSection | None:
     """Returns the backend section that serves all requests for a rule's path, or None if the rule needs Lua."""
-    is_path_only = replace(rule, path="", kind="prefix", shares=(), nginx=None, filters=None) == routes.RouteRule()
+    rest = replace(rule, path="", kind="prefix", shares=(), nginx=None, filters=None, source="")
+    is_path_only = rest == routes.RouteRule()
     if not is_path_only or rule.kind == "regex" or "/.." in rule.path or (lines := native_rules(rule)) is None:
         return None
     weighted, *others = rule.shares or (routes.WeightedBackend(routes.MISSING_BACKEND),)  # a redirect needs none

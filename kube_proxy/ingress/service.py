@@ -8,7 +8,7 @@ import asyncio
 import logging
 import os
 import shutil
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -19,11 +19,13 @@ import msgspec
 
 from component_base.clock import Clock
 from component_base.hosts import is_local_ip, join_host_port
+from component_base.metrics_text import register_collector
 from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.safeguards import Safeguard
-from component_base.tasks import spawn, wait_at_most
+from component_base.tasks import restart_on_failure, spawn, wait_at_most
 from contracts import ingress_settings
 from contracts.routes import (
+    INGRESS_SOURCE,
     NAMESPACE,
     SECRET_TYPE,
     ExternalEndpoints,
@@ -32,6 +34,7 @@ from contracts.routes import (
     decode_routes_secret,
 )
 from kube_proxy.ingress import haproxy
+from kube_proxy.ingress.access_log import AccessLog
 from kube_proxy.ingress.haproxy import CONFIG_FILE, DEFAULT_CERT_FILE, HaproxyConfig, HaproxySetup
 from kube_proxy.ingress.process import (
     HaproxyError,
@@ -41,6 +44,7 @@ from kube_proxy.ingress.process import (
     can_bind,
     worker_identity,
 )
+from kube_proxy.ingress.route_sources import route_sources, with_ingress_source
 from kube_proxy.ingress.tls import BackendTlsProxy
 from kube_proxy.rules.service_map import endpoints_by_port, usable_endpoints
 from kube_proxy.views import EndpointSlice, Service, index_slice_by_service
@@ -87,7 +91,9 @@ class HttpProxy:
         setup: HaproxySetup,
         clock: Clock,
         settings: Informer[ConfigMap] | None = None,
+        access_log_file: Path | None = None,
     ) -> None:
+        self.access_log = AccessLog(process, clock, access_log_file)
         self._settings = settings
         self._secrets = routes
         self._slices = informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
@@ -120,14 +126,10 @@ class HttpProxy:
             settings.add_handler(self._on_settings)
 
     def _on_settings(self, old: ConfigMap | None, new: ConfigMap | None) -> None:
-        text = new.data.get(ingress_settings.TRUSTED_PROXIES_KEY, "") if new is not None else ""
-        try:
-            cidrs = tuple(str(ip_network(cidr.partition("%")[0])) for cidr in text.replace(",", " ").split())
-        except ValueError as error:
-            log.error("trusting no proxies, since %s is invalid: %s", ingress_settings.TRUSTED_PROXIES_KEY, error)
-            cidrs = ()
-        if cidrs != self._setup.trusted_proxies:
-            self._setup = replace(self._setup, trusted_proxies=cidrs)
+        data = new.data if new is not None else {}
+        self.access_log.enable_file(data.get(ingress_settings.ACCESS_LOG_KEY) == ingress_settings.TO_FILE)
+        if (setup := _with_settings(self._setup, data)) != self._setup:
+            self._setup = setup
             self._has_new_routes = True
             self._dirty.set()
 
@@ -168,7 +170,12 @@ class HttpProxy:
             if self._settings is not None:
                 await wait_at_most(SETTINGS_WAIT_SECONDS, self._settings.synced, self._clock)
             await self._secrets.synced.wait()
+            group.create_task(restart_on_failure(self._read_access_log, "access log", self._clock))
             await self._sync_loop()
+
+    async def _read_access_log(self) -> None:
+        await self.first_sync.wait()
+        await self.access_log.run()
 
     async def _sync_loop(self) -> None:
         monitor: asyncio.Task[None] | None = None
@@ -231,6 +238,7 @@ class HttpProxy:
         documents = self._documents()
         Safeguard.INGRESS_ROUTES.record("skipped", failed=len(documents) < len(self._parsed))
         self._is_needed = bool(documents)
+        self.access_log.store.set_routes(route_sources(documents))
         self._external_addresses = {
             (entry.namespace, entry.name, str(entry.port)): _remote_addresses(entry)
             for document in documents
@@ -365,6 +373,8 @@ class HttpProxy:
         """Returns a Secret's route document, or None if it is invalid, so that the others are still served."""
         try:
             document = decode_routes_secret(secret.data)
+            if ingress := secret.metadata.annotations.get(INGRESS_SOURCE):
+                document = with_ingress_source(document, ingress)
             haproxy.validate_document(document)
         except ValueError as error:
             log.error("skipping invalid route Secret %s: %s", key, error)
@@ -395,6 +405,32 @@ class HttpProxy:
         return {DEFAULT_CERT_FILE: (pair.certificate + pair.key).decode()}
 
 
+def _with_settings(setup: HaproxySetup, data: Mapping[str, str]) -> HaproxySetup:
+    """Returns `setup` with the cluster's settings. Only an edit of their ConfigMap by hand can make them invalid."""
+    trusted, is_valid = _parse_cidrs(data, ingress_settings.TRUSTED_PROXIES_KEY)
+    if not is_valid:
+        log.error("trusting no proxies, since %s is invalid", ingress_settings.TRUSTED_PROXIES_KEY)
+        trusted = ()
+    denied, _ = _parse_cidrs(data, ingress_settings.DENY_FROM_KEY)  # one mistake must not lift the other bans
+    hsts = data.get(ingress_settings.HSTS_KEY, "")
+    if hsts and not ingress_settings.is_valid_hsts(hsts):
+        log.error("sending no HSTS header, since %s is invalid: %r", ingress_settings.HSTS_KEY, hsts)
+        hsts = ""
+    return replace(setup, trusted_proxies=trusted, denied_clients=denied, hsts=hsts)
+
+
+def _parse_cidrs(data: Mapping[str, str], key: str) -> tuple[tuple[str, ...], bool]:
+    """Returns the valid CIDRs of a setting, and whether all are valid."""
+    entries = data.get(key, "").replace(",", " ").split()
+    cidrs = []
+    for entry in entries:
+        try:
+            cidrs.append(str(ip_network(entry.partition("%")[0])))
+        except ValueError as error:
+            log.error("invalid entry in %s: %s", key, error)
+    return tuple(cidrs), len(cidrs) == len(entries)
+
+
 def _remote_addresses(entry: ExternalEndpoints) -> list[str]:
     """Drops the addresses of this host, not all of which the controller knows."""
     remote = [address for address in entry.addresses if not is_local_ip(address)]
@@ -404,7 +440,13 @@ def _remote_addresses(entry: ExternalEndpoints) -> list[str]:
 
 
 def create_http_proxy(
-    directory: Path, client: ListerWatcher, informers: InformerFactory, clock: Clock, node: str, v6: bool = False
+    directory: Path,
+    client: ListerWatcher,
+    informers: InformerFactory,
+    clock: Clock,
+    node: str,
+    v6: bool = False,
+    access_log_file: Path | None = None,
 ) -> HttpProxy:
     """Creates this node's ingress proxy. Call it before the informers run."""
     user, group = worker_identity()
@@ -412,7 +454,14 @@ def create_http_proxy(
     selector = {"fieldSelector": f"metadata.name={ingress_settings.CONFIG_MAP}"}
     settings = Informer(client, ingress_settings.CONFIG_MAPS, ConfigMap, clock, selector)
     proxy = HttpProxy(
-        route_secrets_informer(client, clock), informers, HaproxyProcess(directory), setup, clock, settings
+        route_secrets_informer(client, clock),
+        informers,
+        HaproxyProcess(directory),
+        setup,
+        clock,
+        settings,
+        access_log_file,
     )
+    register_collector(proxy.access_log.store.metric_families)
     informers.informer_for("/api/v1/services", Service).add_handler(partial(proxy.on_service, node))
     return proxy

@@ -5,7 +5,9 @@ from typing import Any
 
 from component_base import sli_metrics
 from contracts import history
+from contracts.ingress_traffic import KUBELET_PATH as INGRESS_PATH
 from kubelet.agent import KubeletAgent
+from kubelet.server import ingress_traffic
 from kubelet.server.counters import CountersEndpoint
 from kubelet.server.stats import StatsProvider
 from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
@@ -92,6 +94,9 @@ class LazyApiApp:
         path = scope["path"]
         if path == history.KUBELET_PATH:
             await self._counters.serve(send)
+            return
+        if path == INGRESS_PATH:
+            await ingress_traffic.serve(self._agent.settings.ingress_traffic_socket, scope, send)
             return
         if path == "/storage":
             from kubelet.server import storage_agent

@@ -1,4 +1,4 @@
-"""The options of `skiff up` for automatic HTTPS and trusted proxies. They apply to the whole cluster."""
+"""The options of `skiff up` for Ingresses, Gateways and automatic HTTPS. They apply to the whole cluster."""
 
 import importlib.util
 import os
@@ -7,6 +7,7 @@ from ipaddress import ip_network
 
 import click
 
+from contracts.ingress_settings import TO_FILE, is_valid_hsts
 from skiff.errors import CommandError
 from skiff.node.addons.ingress_settings import read_ca_bundle
 
@@ -44,6 +45,14 @@ def _cidrs(_context: click.Context, _option: click.Parameter, value: str | None)
         raise click.BadParameter(str(error)) from None
 
 
+def _hsts(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    if value and not is_valid_hsts(value):
+        raise click.BadParameter(
+            f"{value!r} must look like 'max-age=15552000' or 'max-age=15552000; includeSubDomains'"
+        )
+    return value
+
+
 ACME_EMAIL = click.option(
     "--acme-email",
     metavar="ADDRESS",
@@ -69,4 +78,23 @@ TRUSTED_PROXIES = click.option(
     callback=_cidrs,
     help="Proxies whose X-Forwarded-For and X-Forwarded-Proto headers Ingresses and Gateways accept, comma-separated; "
     "'' trusts none.",
+)
+DENY_FROM = click.option(
+    "--ingress-deny-from",
+    metavar="CIDRS",
+    callback=_cidrs,
+    help="Clients that all Ingresses and Gateways deny, also behind trusted proxies, comma-separated; '' denies none.",
+)
+ACCESS_LOG = click.option(
+    "--ingress-access-log",
+    type=click.Choice(["memory", TO_FILE]),
+    help="Where nodes keep the access log of Ingresses and Gateways. `memory` (default): recent lines, for `skiffctl "
+    "access-log`. `file`: also in /var/log/skiff/ingress/access.log, for fail2ban or CrowdSec.",
+)
+HSTS = click.option(
+    "--ingress-hsts",
+    metavar="DIRECTIVES",
+    callback=_hsts,
+    help="Add this Strict-Transport-Security header to HTTPS responses of Ingresses and Gateways, such as "
+    "max-age=15552000. Browsers remember it for that many seconds. Default: '', which adds none.",
 )

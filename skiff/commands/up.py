@@ -25,7 +25,15 @@ from skiff.commands.addon_options import DISABLE, STANDARD_CONTAINERD_SOCKET, ST
 from skiff.commands.config_file import saved_settings
 from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, ConfigurableCommand
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
-from skiff.commands.ingress_options import ACME_CA_FILE, ACME_EMAIL, ACME_SERVER, TRUSTED_PROXIES
+from skiff.commands.ingress_options import (
+    ACCESS_LOG,
+    ACME_CA_FILE,
+    ACME_EMAIL,
+    ACME_SERVER,
+    DENY_FROM,
+    HSTS,
+    TRUSTED_PROXIES,
+)
 from skiff.commands.network_options import BEHIND_NAT, NETWORK_BACKEND, NODE_EXTERNAL_IP, POD_ACCESS_FROM, POD_MTU
 from skiff.commands.node_options import (
     BACKUP,
@@ -188,6 +196,9 @@ PODS = click.option(
 @ACME_SERVER
 @ACME_CA_FILE
 @TRUSTED_PROXIES
+@DENY_FROM
+@ACCESS_LOG
+@HSTS
 @click.option(
     "--history",
     metavar="DURATION",

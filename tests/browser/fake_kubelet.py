@@ -4,18 +4,25 @@ from __future__ import annotations
 
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import parse_qsl
 
+import msgspec
 from websockets.datastructures import Headers
 from websockets.http11 import Request, Response
 from websockets.sync.server import ServerConnection, serve
 from websockets.typing import Subprotocol
 
 from component_base.pki import CertificateAuthority, CertificateUsage
+from contracts.ingress_traffic import KUBELET_PATH, NodeQuery
+from kube_proxy.ingress.traffic import TrafficStore
 
 LOGS = "".join(f"2026-01-01T00:00:0{number}.000000000Z \x1b[32mline\x1b[0m {number}\n" for number in range(5))
+#: What the node's kube-proxy would have.
+INGRESS_TRAFFIC = TrafficStore("fake")
 
 
 @contextmanager
@@ -36,6 +43,9 @@ def run_fake_kubelet(directory: Path, address: str = "127.0.0.1") -> Iterator[in
 def _plain(connection: ServerConnection, request: Request) -> Response | None:
     if request.path.startswith("/exec/"):
         return None
+    if request.path.startswith(f"{KUBELET_PATH}?"):
+        query = msgspec.convert(dict(parse_qsl(request.path.partition("?")[2])), NodeQuery, strict=False)
+        return connection.respond(200, msgspec.json.encode(INGRESS_TRAFFIC.report(query, time.time())).decode())
     is_log_request = request.path.startswith("/containerLogs/")
     body = LOGS.encode() if is_log_request else b""
     headers = Headers([("Content-Type", "text/plain"), ("Content-Length", str(len(body))), ("Connection", "close")])

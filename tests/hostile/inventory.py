@@ -83,6 +83,7 @@ UNGUARDED = {
     "component_base/grpcio/server.py": (1, "unix sockets with mode 0600"),
     "component_base/http2/server.py": (1, "unix sockets with mode 0600"),
     "component_base/listening/listener.py": (1, "the guarded listener itself"),
+    "kube_proxy/ingress/access_log.py": (1, "a private unix socket for the kubelet"),
     "kube_proxy/ingress/tls.py": (1, "a private unix socket for HAProxy"),
     "kube_proxy/network_policy/new_pod_notifications.py": (1, "a private unix socket for the kubelet"),
     "kubelet/containers/pod_pause.py": (1, "a private unix socket for backups"),

@@ -18,7 +18,7 @@ STARTS_PYTHON = {
 RENAMES = {
     "component_base/durability.py": "the writer",
     "etcd_raft/wal/": "orders its own fsyncs, on a filesystem that the simulation replaces",
-    "apiserver/audit/log_file.py": "rotates a log",
+    "component_base/rotated_file.py": "rotates a log",
     "kubelet/containers/log_rotation.py": "rotates logs",
     "cri_shim/stdio/log_file.py": "keeps the new file open",
     "cri_shim/images/repair.py": "moves files of any type",

@@ -12,6 +12,7 @@ import { pathOf, pluralOf } from "./kinds.js";
 import { Logs, WorkloadLogs } from "./logs.js";
 import { ConnectionAlert } from "./list.js";
 import { useNow, useObjects } from "./live.js";
+import { ROUTE_KINDS, Requests } from "./requests.js";
 import { ClaimBackups } from "./restores.js";
 import { link, replace, useRoute } from "./route.js";
 import { selectorOf, stateOf } from "./states.js";
@@ -66,6 +67,7 @@ export function ObjectPage({ kind, namespace, name }) {
     ...(selector && !query.at ? [["logs", "Logs", () => html`<${WorkloadLogs} namespace=${namespace} labels=${selector} />`]] : []),
     ...(kind.id === "pods" ? [["way", "Timeline", () => html`<${PodTimeline} pod=${object} />`]] : []),
     ...(kind.id === "persistentvolumeclaims" && !query.at ? [["backups", "Backups", () => html`<${ClaimBackups} namespace=${namespace} name=${name} />`]] : []),
+    ...(ROUTE_KINDS.includes(kind.id) && !query.at ? [["requests", "Requests", () => html`<${Requests} kind=${kind} namespace=${namespace} name=${name} />`]] : []),
     ["events", "Events", () => html`<${Events} object=${object} namespace=${namespace} />`],
     ["yaml", "YAML", () => html`<${YamlTab} kind=${kind} object=${object} />`],
   ];

@@ -16,11 +16,10 @@ import msgspec
 
 from apimachinery import Obj
 from contracts import routes
-from contracts.routes import HTTP_PORT, HTTPS_PORT, NAMESPACE, OTHER_PORTS, SERVICE, WeightedBackend
+from contracts.routes import GATEWAY_SOURCE, HTTP_PORT, HTTPS_PORT, NAMESPACE, OTHER_PORTS, SERVICE, WeightedBackend
 from controller_manager.addons.gateway.references import ConditionFailure
 from controller_manager.addons.gateway.route_attachment import GatewayState
 from controller_manager.addons.ingress.controller import load_balancer_addresses, proxy_service_spec
-from controller_manager.addons.ingress.published_route_cache import GATEWAY_SOURCE
 from controller_manager.addons.load_balancer.controller import load_balancer_failure_message
 from controller_manager.endpointslice.slices import MANAGED_BY, SERVICE_NAME
 from controller_manager.views import Endpoint, EndpointSlice, Service

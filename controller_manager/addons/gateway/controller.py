@@ -19,6 +19,7 @@ from component_base.error_isolation import ErrorIsolator
 from component_base.tasks import wait_at_most, wait_for_first
 from contracts.routes import (
     GATEWAY_CONTROLLER,
+    GATEWAY_SOURCE,
     MAX_BYTES,
     NAMESPACE,
     SECRET_TYPE,
@@ -43,7 +44,6 @@ from controller_manager.addons.ingress.certificates import CertificateExpiryChec
 from controller_manager.addons.ingress.controller import SECRETS, SERVICES
 from controller_manager.addons.ingress.host_owners import PublishedRoutes, truncate_hostname_claims
 from controller_manager.addons.ingress.published_route_cache import (
-    GATEWAY_SOURCE,
     SHARES_PORTS_ANNOTATION,
     PublishedRouteCache,
 )

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.durations import parse_duration
 from contracts import routes
+from contracts.ingress_traffic import route_name
 from contracts.nginx import UNENFORCEABLE
 from contracts.third_party_ingress_annotations import restricts_access
 from controller_manager.addons.gateway.kinds import GatewayRouteRule, ObjectRef, Route
@@ -63,6 +64,7 @@ class RouteTranslator:
             errors.append((UNENFORCEABLE, f"{message}; until it is removed, all requests get status 500"))
         for rule_index, rule in enumerate(route.spec.rules):
             translated = routes.RouteRule() if unenforceable else self._translate_rule(rule, referrer, errors)
+            translated = replace(translated, source=route_name(kind, route.metadata.key))
             for match_index, match in enumerate(rule.matches or ({},)):
                 proxy_rule = _apply_match(match, translated)
                 specificity = (not proxy_rule.method, -len(proxy_rule.headers), -len(proxy_rule.query))

@@ -18,6 +18,7 @@ from contracts.routes import (
     HTTP_PORT,
     HTTPS_PORT,
     INGRESS_CONTROLLER,
+    INGRESS_SOURCE,
     NAMESPACE,
     SECRET_TYPE,
     SERVICE,
@@ -29,7 +30,6 @@ from controller_manager.addons.ingress.certificates import CertificateExpiryChec
 from controller_manager.addons.ingress.external_names import ExternalNames
 from controller_manager.addons.ingress.host_owners import PublishedRoutes
 from controller_manager.addons.ingress.published_route_cache import (
-    INGRESS_SOURCE,
     SHARES_PORTS_ANNOTATION,
     PublishedRouteCache,
 )

@@ -4,11 +4,9 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from contracts.routes import SECRET_TYPE, RoutesDocument, decode_routes_secret
+from contracts.routes import GATEWAY_SOURCE, INGRESS_SOURCE, SECRET_TYPE, RoutesDocument, decode_routes_secret
 from controller_manager.views import Secret
 
-#: Annotations of a published Secret, with the `namespace/name` of the object it was made from.
-INGRESS_SOURCE, GATEWAY_SOURCE = "skiff.dev/ingress", "skiff.dev/gateway"
 #: Annotation of a Gateway's Secret: whether it uses ports 80 or 443 of the Ingresses' Service.
 SHARES_PORTS_ANNOTATION = "skiff.dev/shares-ports"
 

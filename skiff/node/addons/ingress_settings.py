@@ -1,4 +1,4 @@
-"""Publishes a control-plane node's flags for automatic HTTPS, trusted proxies and pod access in skiff-settings.
+"""Publishes a control-plane node's flags for Ingresses, automatic HTTPS and pod access in skiff-settings.
 
 Only changes are published, so that the reboot of one node does not undo what was set on another.
 """

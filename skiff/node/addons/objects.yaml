@@ -415,6 +415,16 @@ ingress:
   subjects:
   - {kind: ServiceAccount, name: ingress-controller, namespace: kube-system}
   - {kind: ServiceAccount, name: gateway-controller, namespace: kube-system}
+# Like the logs of its pods, a namespace's viewers may read the requests for its routes.
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: ClusterRole
+  metadata:
+    name: skiff:ingress-traffic-reader
+    labels: {rbac.authorization.k8s.io/aggregate-to-view: 'true'}
+  rules:
+  - apiGroups: [ingress.skiff.dev]
+    resources: [accesslog, traffic]
+    verbs: [list]
 # Account keys and certificates of automatic HTTPS; only created when that is turned on.
 acme:
 - apiVersion: v1

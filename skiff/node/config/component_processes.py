@@ -13,7 +13,7 @@ from pathlib import Path
 from component_base.hosts import join_host_port
 from component_base.processes import read_text_or_empty
 from component_base.subprocesses import python_command, supervised_python_command
-from contracts import addons
+from contracts import addons, ingress_traffic
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.node.config import profiles, reserved_memory, standard_paths
 from skiff.node.config.settings import (
@@ -344,6 +344,7 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         *([] if addons.CNI in settings.disabled_addons else [f"--cni-conf-dir={layout.cni_configuration}"]),
         f"--network-policy-socket={layout.policy_socket}",
         f"--node-readiness-urls={','.join(readiness_urls)}",
+        f"--ingress-traffic-socket={layout.http_proxy / ingress_traffic.SOCKET}",
         f"--pod-log-dir={layout.logs / 'pods'}",
         "--fail-swap-on=false",
         *reserved_memory.kubelet_flags(settings),
@@ -419,6 +420,7 @@ def kube_proxy(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         *(secure if settings.metrics == "pods" else ()),
         f"--healthz-bind-address={join_host_port(health_address, settings.proxy_health_port)}",
         *([f"--http-proxy-dir={layout.http_proxy}", dns_owner] if settings.pods else []),
+        f"--access-log-file={layout.logs / 'ingress' / 'access.log'}",
         f"--node-ip={settings.node_ip}",
         f"--wireguard-device={layout.wireguard_device}",
         f"--wireguard-key-file={layout.wireguard_key}",

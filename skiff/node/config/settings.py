@@ -322,8 +322,11 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     acme_server: str = ""  # ACME directory; empty: Let's Encrypt
     acme_ca_file: str = ""  # CA bundle that verifies the ACME directory
     ingress_trusted_proxies: str = ""  # comma-separated CIDRs whose forwarding headers are accepted
+    ingress_deny_from: str = ""  # comma-separated CIDRs of clients that Ingresses and Gateways deny
+    ingress_access_log: str = ""  # `file` also writes the access log to disk; empty or `memory`: it does not
+    ingress_hsts: str = ""  # the Strict-Transport-Security header of Ingresses and Gateways; empty: none
     pod_access_from: str = ""  # who outside the cluster may reach pod IPs and cluster IPs, as last given on this node
-    #: The values of these five that this node last wrote to ConfigMap skiff-settings; null: to be written again.
+    #: The values of these eight that this node last wrote to ConfigMap skiff-settings; null: to be written again.
     published_ingress: Mapping[str, str | None] = {}
     history: float = 0  # minimum seconds of history in etcd; 0: the apiserver's default, five minutes
     classic_tokens: bool = True  # whether kube-system/default has a long-lived token and read access

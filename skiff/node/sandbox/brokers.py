@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing
 from pathlib import Path
 
-from apiserver.entry import RotatedFile, RotationPolicy
 from component_base.clock import Clock
 from component_base.flags import parse_boolean
 from component_base.linux import connect_unix
+from component_base.rotated_file import RotatedFile, RotationPolicy
 from component_base.tasks import wait_for_first
 from skiff.node.sandbox.rootfs import make_directory
 

@@ -17,9 +17,10 @@ import pytest
 from apimachinery import Obj
 from apiserver.audit.backends import AuditTruncationLimits, BatchOptions, BufferedBackend, LogBackend, WebhookBackend
 from apiserver.audit.flags import add_flags
-from apiserver.audit.log_file import MEGABYTE, RotatedFile, RotationPolicy, StdoutAuditLog
+from apiserver.audit.log_file import StdoutAuditLog
 from apiserver.audit.options import build
 from component_base.flags import FlagSet, FlagValues
+from component_base.rotated_file import MEGABYTE, RotatedFile, RotationPolicy
 from tests.support.manual_clock import ManualClock
 
 NOW = 1_767_322_984.5  # 2026-01-02T03:03:04.5Z

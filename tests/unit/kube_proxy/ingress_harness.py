@@ -121,7 +121,8 @@ class ProxyHarness:
         self.process = HaproxyProcess(directory)
         place = HaproxySetup(str(directory), 1, *worker_identity())
         self.settings = Informer(client, "/api/v1/configmaps", ConfigMap, clock)
-        self.proxy = HttpProxy(self.secrets, self.informers, self.process, place, clock, self.settings)
+        self.log_file = directory / "log" / "access.log"
+        self.proxy = HttpProxy(self.secrets, self.informers, self.process, place, clock, self.settings, self.log_file)
         self.servers: dict[str, Server] = {}
         self.revision = 0
         self.client = httpx.AsyncClient(trust_env=False, verify=False, timeout=SECONDS)
@@ -203,3 +204,9 @@ def to(service: str | RouteBackend, path: str = "", kind: str = "prefix", **fiel
 
 
 WEB = VirtualHost("", (to("web"),))
+
+
+def log_line(route: str, status: int = 200, milliseconds: int = 3, path: str = "/") -> bytes:
+    """Returns a line of HAProxy's access log."""
+    start = f'192.0.2.7 - - [03/Jan/2027:17:03:42 +0000] "GET {path} HTTP/1.1" {status} 512'
+    return f'{start} "-" "curl/8.14.1" "shop.example.com" {route} {milliseconds} --\n'.encode()

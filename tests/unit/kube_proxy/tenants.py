@@ -190,7 +190,8 @@ class Tenants(ControllerHarness):
                 for listener in document.listeners
             )
             data = routes.encode_routes_secret(replace(document, listeners=listeners))
-            harness.apply(harness.secrets, {"metadata": {"name": f"{number:03}", "namespace": "n"}, "data": data})
+            metadata = {"name": f"{number:03}", "namespace": "n", "annotations": secret["metadata"]["annotations"]}
+            harness.apply(harness.secrets, {"metadata": metadata, "data": data})
         await harness.proxy.sync()
 
     async def who(self, *urls: str) -> list[str]:

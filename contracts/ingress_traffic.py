@@ -76,6 +76,8 @@ class NodeReport(Struct, frozen=True, kw_only=True):
     #: Lines after `NodeQuery.after` may be missing.
     hasGap: bool = False
     minutes: Annotated[list[Minute], Meta(max_length=MINUTES)] = []
+    #: For how many of the last `MINUTES` this kube-proxy has been running.
+    countedMinutes: Annotated[int, Meta(ge=0, le=MINUTES)] = MINUTES
 
 
 class AccessLogEntry(Struct, frozen=True):

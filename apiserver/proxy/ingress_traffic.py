@@ -151,6 +151,8 @@ def merge_traffic(reports: Mapping[str, NodeReport], warnings: list[str], now: f
         )
         for minute in sums.values()
     ]
+    if (counted := min((report.countedMinutes for report in reports.values()), default=api.MINUTES)) < api.MINUTES:
+        warnings = [*warnings, f"a node's kube-proxy started {counted} min ago, and has no earlier requests"]
     return api.Traffic(points=points if reports else [], warnings=warnings)
 
 

@@ -65,6 +65,7 @@ flock 9 # python-environment.sh may run apt-get at the same time
 declare -A service_of=(
   [containerd]=containerd.service [haproxy]=haproxy.service [etcd-server]=etcd.service
   [docker-registry]=docker-registry.service [knot]=knot.service [prometheus]=prometheus.service
+  [fail2ban]=fail2ban.service
 )
 # A service is the host's own if it has a unit already, or if a removed package has left its configuration.
 new_services=()

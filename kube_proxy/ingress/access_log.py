@@ -93,6 +93,7 @@ class AccessLog:
         self.store = TrafficStore(secrets.token_hex(4))
         self._process = process
         self._clock = clock
+        self._started = clock.monotonic()
         self._file = file
         self._writer: LogFileWriter | None = None
         self._has_new_lines = asyncio.Event()
@@ -156,5 +157,7 @@ class AccessLog:
         with closing(writer), suppress(OSError, ValueError, msgspec.ValidationError):
             parameters = dict(parse_qsl((await reader.readline()).decode().strip()))
             query = msgspec.convert(parameters, ingress_traffic.NodeQuery, strict=False)
-            writer.write(msgspec.json.encode(self.store.report(query, self._clock.now())))
+            minutes = min(int(self._clock.monotonic() - self._started) // 60, ingress_traffic.MINUTES)
+            report = msgspec.structs.replace(self.store.report(query, self._clock.now()), countedMinutes=minutes)
+            writer.write(msgspec.json.encode(report))
             await writer.drain()

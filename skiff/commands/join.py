@@ -34,6 +34,7 @@ from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR,
 from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import component_processes, profiles, reserved_memory, settings
+from skiff.node.config.mirrors import check_mirrors
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import checks, diagnosis
 from skiff.node.host import node_ip, preflight
@@ -133,7 +134,7 @@ def _parse_options(flags: Mapping[str, Any], layout: Layout, file_keys: Collecti
     control_plane = flags["control_plane"]
     token = read_token(flags["token"], flags["token_file"])
     key = flags["certificate_key"]
-    settings.check_mirrors({registry: url for registry, url in flags["registry_mirrors"].items() if url})
+    check_mirrors({registry: url for registry, url in flags["registry_mirrors"].items() if url})
     if flags["pods"] is False and not control_plane:
         raise CommandError("--no-pods: requires --control-plane, since a worker must run pods")
     if token.startswith(preset_tokens.PREFIX):

@@ -40,7 +40,7 @@ def test_a_tenant_sees_its_own_requests_and_errors(page: Page, shop: Shop) -> No
         expect(page.locator("canvas")).to_have_count(4)
         if directory := os.environ.get("SKIFF_TEST_SCREENSHOTS"):
             page.screenshot(path=f"{directory}/requests.png", full_page=True)
-        with shop.server.http(token=shop.token("viewer")) as viewer:
+        with shop.server.http("system:serviceaccount:shop:viewer", ()) as viewer:
             for resource in ("accesslog", "traffic"):
                 statuses = [viewer.get(api_path(resource, scope)).status_code for scope in ("shop", "bank", "")]
                 assert statuses == [200, 403, 403]

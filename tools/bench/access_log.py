@@ -99,6 +99,7 @@ def compare(other_checkout: Path, rounds: int, cleanup: ExitStack) -> bool:
         ratios.append(ratio)
         rates = f"{rate:>10,.0f}{other_rate:>10,.0f}{ratio:>8.2f}"
         print(f"{name:<8}{rates}{cpu:>7.0f} µs{other_cpu:>7.0f} µs{cpu_ratio:>11.2f}", flush=True)
+    other.finish()
     counted = this.finish()  # a few more, since wrk leaves out those in flight at its end
     print(f"the metrics have counted {counted:,} requests, and the client {this.requests:,}")
     return min(ratios) >= TARGET and counted >= 0.999 * this.requests

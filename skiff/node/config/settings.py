@@ -26,6 +26,7 @@ from kinds.networking.service_ranges import Network
 from skiff.errors import CommandError
 from skiff.node.config import standard_paths
 from skiff.node.config.backup_schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule, ScheduleChange
+from skiff.node.config.mirrors import check_mirrors
 from skiff.node.config.published_fields import PUBLISHED_FIELDS
 
 DEFAULT_STATE = Path("/var/lib/skiff")
@@ -534,13 +535,6 @@ def request_addons(settings: ClusterSettings, changes: Mapping[str, bool]) -> Cl
         disabled_addons=addons.apply_changes(settings.disabled_addons, changes),
         addon_changes={**settings.addon_changes, **changes},
     )
-
-
-def check_mirrors(mirrors: Mapping[str, str]) -> None:
-    for registry, url in mirrors.items():
-        if not registry or "/" in registry or not url.startswith(("http://", "https://")):
-            value = f"{registry}={url}".rstrip("=")
-            raise CommandError(f"--registry-mirror: {value!r} must look like docker.io=https://mirror.example:5000")
 
 
 def merge(

@@ -251,7 +251,7 @@ async def test_hosts_with_listeners_of_their_own_need_no_lua_and_stay_apart(harn
     harness.listen(*(listener(harness, host, sites=(VirtualHost(host, (to("web"),)),)) for host in hosts))
     await harness.proxy.sync()
     path_map = (harness.process.directory / PATH_MAP_FILE).read_text()
-    assert [line.partition(":")[2] for line in path_map.splitlines()] == [f"{host}/ x:web::http" for host in hosts]
+    assert [line.partition(":")[2] for line in path_map.splitlines()] == [f"{host}/ x:web::http~-" for host in hosts]
     for host, expected in (("one.org", "web"), ("ONE.org:443", "web"), ("two.org", "421"), ("other.org", "421")):
         assert await send_request(harness, "one.org", host) == ("one.org", expected)
 
@@ -260,7 +260,7 @@ def test_https_needs_no_lua_if_http_is_redirected_to_it() -> None:
     filters = RouteFilters(redirect=Redirect(308, "https", only_plain=True))
     rule = RouteRule(shares=(WeightedBackend(RouteBackend("x", "web")),), filters=filters)
     document = RoutesDocument((ProxyListener(80, sites=(VirtualHost("one.org", (rule,)),), tls_port=443),))
-    assert "443:one.org/ x:web::http\n" in build_routing_tables([document], "/").files[PATH_MAP_FILE]
+    assert "443:one.org/ x:web::http~-\n" in build_routing_tables([document], "/").files[PATH_MAP_FILE]
 
 
 def test_a_certificate_needs_one_of_the_names() -> None:

@@ -103,6 +103,7 @@ def test_the_statistics_of_nodes_add_up() -> None:
     assert (idle.requests, idle.latency) == (0, None)
     assert 'route_namespace="shop",route_name="web",le="0.25"} 10\n' in metrics(stores["b"])
     assert not merge_traffic({}, ["node a is left out"], 6060).points, "no data must not look like no requests"
+    assert "7 min ago" in merge_traffic({"a": NodeReport(), "b": NodeReport(countedMinutes=7)}, [], 6060).warnings[0]
 
 
 def test_the_lines_of_nodes_are_merged_by_time_and_a_silent_node_keeps_its_position() -> None:

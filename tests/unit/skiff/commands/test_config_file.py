@@ -38,6 +38,8 @@ manifests-dir: apps
 disable: [traefik, dns]
 acme-email: ada@example.com
 ingress-trusted-proxies: [192.0.2.0/28, 198.51.100.0/24]
+ingress-deny-from: [203.0.113.7, "2001:db8::/32"]
+ingress-hsts: max-age=60; includeSubDomains
 pod-access-from: [192.0.2.0/28, "fd00:1::/64"]
 """
 

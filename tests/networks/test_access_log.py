@@ -23,17 +23,19 @@ FIRST, WORKER, CLIENT, OTHER_CLIENT = "192.168.1.10", "192.168.1.11", "192.168.1
 
 @contextmanager
 def fail2ban(node: Host, directory: Path) -> Iterator[list[str]]:
-    """Runs Debian's fail2ban with the sample jail. Yields the command of its client."""
+    """Runs Debian's fail2ban with the sample jail, and one with the usual action. Yields the command of its client."""
     shutil.copytree("/etc/fail2ban", directory, ignore=lambda path, names: names if path.endswith("jail.d") else [])
     log = Layout.of(node.directory).logs / "ingress/access.log"
     eventually(log.exists, "the log file")
     (directory / "jail.d/skiff.conf").write_text(JAIL.read_text().replace("/var/log/skiff/ingress", str(log.parent)))
+    usual = f"[usual]\nenabled = true\nfilter = sshd\nlogpath = {log}\nport = http,https\nbanaction = nftables\n"
+    (directory / "jail.d/usual.conf").write_text(usual)
     (directory / "fail2ban.local").write_text("[Definition]\ndbfile = None\nlogtarget = STDERR\n")
     options = ["-c", str(directory), "-s", str(directory / "socket"), "-p", str(directory / "pid")]
     with node.popen("fail2ban-server", "-f", *options, "start") as server:
         try:
             client = ["fail2ban-client", *options]
-            eventually(lambda: not node.run(*client, "status", "skiff-ingress", check=False).returncode, "fail2ban")
+            eventually(lambda: not node.run(*client, "status", "usual", check=False).returncode, "fail2ban")
             yield client
         finally:
             server.terminate()
@@ -44,6 +46,7 @@ def test_access_log(net: Topology, tmp_path: Path) -> None:
     client = net.host("nas", lan=f"{CLIENT}/24 {OTHER_CLIENT}/24")
     first, worker = net.host("cp1", CLIENT, lan=f"{FIRST}/24"), net.host("w1", CLIENT, lan=f"{WORKER}/24")
     (tmp_path / "index.html").write_text("files")
+    (tmp_path / "private").write_text("files")
     (tmp_path / "httpd.conf").write_text("/private:ann:password\n")
     httpd = "busybox", "httpd", "-f", "-p", "5000", "-h", tmp_path, "-c", tmp_path / "httpd.conf"
     net.callback(net.enter_context(client.popen(*httpd)).kill)
@@ -89,12 +92,14 @@ def test_access_log(net: Topology, tmp_path: Path) -> None:
         client.do(kept_open.connect)
         forged = f'{OTHER_CLIENT} - - [] "GET / HTTP/1.1" 401 1'
         flags = "-A", f'" {forged}', "-H", f"X-Forwarded-For: {OTHER_CLIENT}"
-        assert [get(WORKER, "/private/", "shop.test", *flags) for _ in range(10)] == ["401"] * 10
+        assert [get(WORKER, "/private", "shop.test", *flags) for _ in range(10)] == ["401"] * 10
         eventually(lambda: get(WORKER) == "000", "the ban")
         assert worker.run(*fail2ban_client, "get", "skiff-ingress", "banip").stdout.split() == [CLIENT]
         kept_open.request("GET", "/", headers={"Host": "shop.test"})
         with pytest.raises(TimeoutError):
             kept_open.getresponse()
+        worker.run(*fail2ban_client, "set", "usual", "banip", OTHER_CLIENT)  # without effect, as the manual says
+        eventually(lambda: OTHER_CLIENT in worker.sh("nft list table inet f2b-table"), "the usual ban")
         assert get(WORKER, "/", "shop.test", "--interface", OTHER_CLIENT) == get(FIRST) == "200"
         worker.run(*fail2ban_client, "unban", CLIENT)
         eventually(lambda: get(WORKER) == "200", "the end of the ban")

@@ -9,6 +9,7 @@ from typing import TypeVar
 import msgspec
 
 from apimachinery import Obj
+from contracts import storage_operations
 from contracts.problem_reasons import AREAS
 from contracts.problems import NodeReport, Problem, by_cause, is_fresh
 from diagnostics.client import Reader, UnavailableError
@@ -51,9 +52,28 @@ async def problems_page(reader: Reader, namespace: str, now: float) -> Obj:
     if problems is None:
         own = await _attempt(certificates.read_certificates(reader, namespace, now), "certificates", gaps)
         problems = list({problem.id: problem for problem in certificates.to_problems(own or (), now)}.values())
+    problems = await _without_outdated_schedules(reader, problems)
     shown = [problem for problem in problems if not namespace or problem.namespace in ("", namespace)]
     rows = [_row(cause) | {"consequences": list(map(_row, others))} for cause, others in by_cause(shown)]
     return {"problems": rows, "notChecked": gaps}
+
+
+async def _without_outdated_schedules(reader: Reader, problems: list[Problem]) -> list[Problem]:
+    """Drops the notes that backups are off if they are on by now. The list is minutes old, unlike the page's rest."""
+    notes = [problem for problem in problems if problem.reason == "BackupsOff" and not problem.node]
+    if not notes:
+        return problems
+    try:
+        schedules = msgspec.json.decode(await reader.fetch(storage_operations.SCHEDULES))["items"]
+    except UnavailableError:
+        return problems
+    suspended = {item["metadata"]["name"] for item in schedules if item["spec"].get("suspend")}
+
+    def still_holds(note: Problem) -> bool:
+        names = {item.name for item in note.objects if item.kind == "ClusterBackupSchedule"}
+        return bool(names & suspended) if names else not schedules
+
+    return [problem for problem in problems if problem not in notes or still_holds(problem)]
 
 
 def _row(problem: Problem) -> Obj:

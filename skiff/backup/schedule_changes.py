@@ -1,5 +1,6 @@
 """Applies a change to a backup schedule, and describes it. What the change omits keeps its value. Pure."""
 
+import re
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -76,8 +77,13 @@ def describe(spec: ScheduleSpec) -> dict[str, str]:
 
 
 def describe_timing(spec: ScheduleSpec) -> str:
+    """Returns when backups run, such as "daily at 03:30 (UTC)". The dashboard's backups.js has the same words."""
     values = describe(spec)
-    return f"at {spec.cron!r} in {values['time-zone']}" if spec.cron else f"every {values['every']}"
+    if not spec.cron:
+        return f"every {values['every']}"
+    if daily := re.fullmatch(r"(\d\d?) (\d\d?) \* \* \*", spec.cron):
+        return f"daily at {daily[2]:0>2}:{daily[1]:0>2} ({values['time-zone']})"
+    return f'on the cron schedule "{spec.cron}" ({values["time-zone"]})'
 
 
 def difference(before: StoredSchedule | None, after: StoredSchedule) -> list[str]:

@@ -14,6 +14,7 @@ from contracts.problems import PVC, Disk, NodeReport, ObjectReference, ProblemLi
 from contracts.storage_operations import BACKUPS, GROUP, SCHEDULES, VERSION
 from contracts.volume_records import LastBackup, Replica, VolumeRecord
 from skiff.alerts.aggregation import from_findings, new_problem
+from skiff.node.health import backup_coverage
 from skiff.node.host.preflight import Finding
 from tests.browser.conftest import TIMEOUT_MS, Shop, log_in, log_in_as_admin
 from tests.unit.diagnostics.test_problems import tls_data
@@ -115,6 +116,20 @@ def test_an_administrator(page: Page, shop: Shop) -> None:
     screenshot(page, "certificates")
     page.goto("/ui/#!/nodes/node-1")
     expect(page.get_by_role("group", name="Disks")).to_contain_text("53 GiB (21%)")
+
+
+@pytest.mark.usefixtures("storage_api")
+def test_a_new_schedule_is_not_contradicted_by_the_last_check(page: Page, shop: Shop) -> None:
+    now = time.time()
+    volumes = [{"kind": "PersistentVolume", **volume("db", VolumeRecord())}]
+    notes = from_findings(backup_coverage.evaluate(volumes, [], now), "", now)
+    shop.patch(f"{LISTS}/{problems.LIST_NAME}", {"data": encode(ProblemList(checkedAt=now, problems=notes))})
+    log_in_as_admin(page, shop, "schedules", "#!/backups")
+    expect(page.get_by_role("group", name="Problems")).to_contain_text("not scheduled")
+    spec = {**SPEC, "cron": "30 3 * * *"}
+    shop.create(SCHEDULES, "default", apiVersion=f"{GROUP}/{VERSION}", kind="ClusterBackupSchedule", spec=spec)
+    expect(page.get_by_text("Daily at 03:30 (UTC) to /nas/backups")).to_be_visible()
+    expect(page.get_by_text("not scheduled")).to_have_count(0)
 
 
 def test_a_tenant(page: Page, shop: Shop) -> None:

@@ -5,7 +5,13 @@ import { html } from "./html.js";
 import { Message, OperationEntry, RequestDialog, isFinished, storageKind, useIsAllowed, useStorageObjects } from "./operations.js";
 import { Command, Loaded, ObjectLink, Panel } from "./panel.js";
 
-const timing = (spec) => (spec.cron ? `At ${spec.cron} in ${spec.timeZone ?? "UTC"}` : `Every ${age(0, 1000 * (spec.intervalSeconds ?? 86400))}`);
+/** Like `describe_timing` in skiff/backup/schedule_changes.py. */
+function timing({ cron, timeZone, intervalSeconds }) {
+  if (!cron) return `Every ${age(0, 1000 * (intervalSeconds || 86400))}`;
+  const zone = timeZone || "UTC";
+  const [, minute, hour] = /^(\d\d?) (\d\d?) \* \* \*$/.exec(cron) ?? [];
+  return hour ? `Daily at ${hour.padStart(2, "0")}:${minute.padStart(2, "0")} (${zone})` : `On the cron schedule "${cron}" (${zone})`;
+}
 
 /** A backup that only waits for late nodes does not hold up the next one. */
 const isWriting = (run, schedule) =>

@@ -13,8 +13,10 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
+from contracts.storage_operations import ScheduleSpec
 from skiff.backup import credentials, storage_variables
 from skiff.backup.restic import RepositoryAccess
+from skiff.backup.schedule_changes import describe_timing
 from skiff.node.config import settings
 from skiff.storage import configured_schedule
 from tests.unit.skiff.backup.fakes import FakeNode
@@ -296,3 +298,9 @@ def test_config_yaml_names_schedules_and_one_failure_spares_the_others(site: Sit
     site.start_with_config(**keys)
     assert credentials.load(site.layout)["far"].spec == spec
     assert "config.yaml" in site.run("schedule set --name=far --every=1h", code=1)
+
+
+def test_a_daily_time_is_described_as_it_was_given() -> None:
+    daily = ScheduleSpec(repository="/nas", keep=1, cron="5 3 * * *", timeZone="Europe/Berlin")
+    assert describe_timing(daily) == "daily at 03:05 (Europe/Berlin)"
+    assert describe_timing(replace(daily, cron="5 3 * * 0")) == 'on the cron schedule "5 3 * * 0" (Europe/Berlin)'

@@ -45,6 +45,7 @@ def build_flag_set() -> FlagSet:
     audit.add_flags(flags)
     flags.string("service-cluster-ip-range", "10.0.0.0/24", "CIDR of Service addresses, or one of each IP family")
     flags.string("history-dir", "", "directory for a week of history; if empty, none is recorded")
+    flags.boolean("history-log-excerpts", True, "keep log lines of crashed containers; false deletes the stored ones")
     flags.string("log-dir", "/var/log/skiff", "directory served at /logs")
     flags.string("service-node-port-range", "30000-32767", "ports of Services of type NodePort and LoadBalancer")
     flags.string("proxy-client-cert-file", "", "front-proxy client certificate for extension API servers")

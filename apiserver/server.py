@@ -199,6 +199,7 @@ class ApiServer:
         user = await self._authenticate(exchange)
         if exchange.request_head.impersonates:
             attributes = authorization_attributes(user, exchange)
+            exchange.impersonator = user
             user, exchange.impersonation_constraint = await impersonate(attributes, exchange.headers, self.authorizer)
         return user
 

@@ -172,14 +172,19 @@ class ServerComponents:
     def _build_history(self) -> "History | None":
         if not (directory := self._options.values["history-dir"]):
             return None
-        from apiserver.history import sampler, sources, wiring
+        from apiserver.history import crashes, sampler, sources, wiring
 
         registry = self._registry
-        read = partial(sampler.read_counters, self._proxies)
         parts = sources.Sources(
-            registry.objects, registry.reflector, registry.catalog, read, self._health.checks["etcd"]
+            registry.objects,
+            registry.reflector,
+            registry.catalog,
+            partial(sampler.read_counters, self._proxies),
+            self._health.checks["etcd"],
+            partial(crashes.read_log, self._proxies),
         )
-        return wiring.History(Path(directory), parts, self._worker, self._clock)
+        with_logs = self._options.values["history-log-excerpts"]
+        return wiring.History(Path(directory), parts, self.authorizer, self._worker, self._clock, with_logs)
 
     def _route(self, exchange: HttpExchange) -> Callable[[HttpExchange], Awaitable[None]] | None:
         """Returns the handler of a request for a group that is not in the datastore."""

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import resource
 import signal
 import socket
 from pathlib import Path
@@ -16,6 +17,15 @@ def read_text_or_empty(path: Path) -> str:
         return path.read_text().strip()
     except OSError:
         return ""
+
+
+def limit_as_helper(max_memory_bytes: int) -> None:
+    """Gives this process a low priority and a memory limit, so that it cannot harm the component that started it."""
+    os.nice(5)
+    with contextlib.suppress(OSError, ValueError):  # the limit is already lower, or this is not Linux
+        resource.setrlimit(resource.RLIMIT_DATA, (max_memory_bytes, max_memory_bytes))
+    with contextlib.suppress(OSError):  # do not inherit the component's protection from the OOM killer
+        Path("/proc/self/oom_score_adj").write_text("1000")
 
 
 def boot_id() -> str:

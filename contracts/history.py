@@ -16,8 +16,11 @@ KUBELET_PATH = "/stats/counters"
 #: A command leaves an `Entry` as JSON in a file with this suffix in the history directory.
 SPOOL_SUFFIX = ".entry"
 MAX_MESSAGE_BYTES = 400
+#: Of a log excerpt. Each line is limited like a message.
+MAX_LOG_LINES = 6
 
-#: gap: something was not recorded. operation: a backup, restore, move or maintenance.
+#: gap: something was not recorded. operation: a rollout, backup, restore, move or maintenance.
+#: Do not add one: earlier versions would reject the response, and take the file for damaged.
 Category = Literal["problem", "event", "restart", "node", "operation", "gap"]
 CATEGORIES: tuple[Category, ...] = get_args(Category)
 _Bytes = Annotated[int, msgspec.Meta(ge=0, le=1 << 56)]
@@ -42,6 +45,18 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     #: The object, and the workload to which it belongs, each as KIND/NAME.
     object: str = ""
     workload: str = ""
+    #: Of a crash: the container's name.
+    container: str = ""
+    #: Of a rollout, or of a crashed pod: the number that `kubectl rollout history` shows. 0 if there is none.
+    revision: int = 0
+    #: The cause of a crash, if the pod's spec, status and Events show it. It quotes no log.
+    diagnosis: str = ""
+    #: The errors and the last lines of the crashed container's log, only for readers of the namespace's logs.
+    log: tuple[str, ...] = ()
+    #: Why `log` is empty, for people.
+    logNote: str = ""
+    #: The entries that this one explains, such as the BackOff Events of a crash.
+    related: tuple["Entry", ...] = ()
 
 
 class Timeline(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from component_base.logs import escape_control_chars
-from contracts.history import MAX_MESSAGE_BYTES, Entry
+from contracts.history import MAX_LOG_LINES, MAX_MESSAGE_BYTES, Entry
 
 #: Unwritten entries of one source, and of one tier.
 MAX_PER_SOURCE, MAX_PER_TIER = 100, 1000
@@ -16,6 +16,8 @@ MAX_PER_SOURCE, MAX_PER_TIER = 100, 1000
 MAX_PER_NODE = 30
 #: Unwritten rounds, while the disk is full.
 MAX_ROUNDS = 180
+#: Unwritten diagnoses, while the disk is full.
+MAX_DIAGNOSES = 300
 #: The metrics of a `Point`, in millicores and KiB.
 Values = tuple[int | None, ...]
 
@@ -47,6 +49,16 @@ class Record(msgspec.Struct, frozen=True):
         return limits
 
 
+class Diagnosis(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What is known about one exit of a container; see the fields of `Entry`."""
+
+    cause: str = ""
+    log: tuple[str, ...] = ()
+    logNote: str = ""
+    #: False if the next exit should be diagnosed too.
+    is_complete: bool = False
+
+
 class Round(msgspec.Struct, frozen=True):
     time: float
     #: By `series_id`.
@@ -70,11 +82,17 @@ class Batch(msgspec.Struct, frozen=True):
 
     records: dict[int, Record]
     rounds: list[Round]
+    #: By the ID of their record, which may have been written earlier.
+    diagnoses: dict[int, Diagnosis] = {}
 
 
 def digest(*parts: str) -> int:
     """Returns a hash that fits an integer of SQLite."""
     return int.from_bytes(hashlib.blake2b(msgspec.json.encode(parts), digest_size=8).digest(), signed=True)
+
+
+def record_id(entry: Entry, key: str) -> int:
+    return digest(entry.namespaceUID, key)
 
 
 def series_id(namespace_uid: str, object_: str) -> int:
@@ -90,6 +108,7 @@ def bounded(entry: Entry) -> Entry:
         message=_clip(entry.message, MAX_MESSAGE_BYTES),
         object=_clip(entry.object, 320),
         workload=_clip(entry.workload, 320),
+        container=_clip(entry.container, 64),
     )
 
 
@@ -102,33 +121,40 @@ class Pending:
     def __init__(self) -> None:
         self.records: dict[int, Record] = {}
         self.rounds = deque[Round](maxlen=MAX_ROUNDS)
+        self.diagnoses: dict[int, Diagnosis] = {}
         self._counts = Counter[Tier | str]()
 
     def add(self, key: str, record: Record, now: float) -> None:
         """Adds a record, or replaces the one with its key. Beyond the limits, adds a gap instead."""
         entry = bounded(record.entry)
         record = Record(record.tier, entry)
-        record_id = digest(entry.namespaceUID, key)
+        entry_id = record_id(entry, key)
         is_tier_full = self._counts[record.tier] >= MAX_PER_TIER
-        if record_id not in self.records and any(self._counts[group] >= most for group, most in record.limits.items()):
+        if entry_id not in self.records and any(self._counts[group] >= most for group, most in record.limits.items()):
             message = "some entries were not recorded, since there were too many"
             entry = Entry(category="gap", reason="EntriesDropped", message=message, start=now, end=now)
             if not is_tier_full:
                 entry = replace(entry, namespace=record.entry.namespace, namespaceUID=record.entry.namespaceUID)
             record = Record(record.tier, entry)
-            record_id = digest(entry.namespaceUID, f"dropped/{now // 3600}")
-        if earlier := self.records.get(record_id):
+            entry_id = record_id(entry, f"dropped/{now // 3600}")
+        if earlier := self.records.get(entry_id):
             entry = replace(entry, start=earlier.entry.start)
         else:
             self._counts.update(record.limits.keys())
-        self.records[record_id] = Record(record.tier, entry)
+        self.records[entry_id] = Record(record.tier, entry)
+
+    def add_diagnosis(self, entry_id: int, diagnosis: Diagnosis) -> None:
+        if len(self.diagnoses) < MAX_DIAGNOSES:
+            log = tuple(_clip(line, MAX_MESSAGE_BYTES) for line in diagnosis.log[-MAX_LOG_LINES:])
+            self.diagnoses[entry_id] = replace(diagnosis, cause=_clip(diagnosis.cause, MAX_MESSAGE_BYTES), log=log)
 
     def snapshot(self) -> Batch:
-        return Batch(dict(self.records), list(self.rounds))
+        return Batch(dict(self.records), list(self.rounds), dict(self.diagnoses))
 
     def discard(self, written: Batch) -> None:
         """Keeps only what has been added since the snapshot."""
         self.records = {key: record for key, record in self.records.items() if written.records.get(key) is not record}
+        self.diagnoses = {key: item for key, item in self.diagnoses.items() if written.diagnoses.get(key) is not item}
         for written_round in written.rounds:
             if self.rounds and self.rounds[0] is written_round:
                 self.rounds.popleft()

@@ -19,6 +19,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 #: An incompatible schema needs another name, so that a downgrade still finds its file.
 FILE = "history.db"
+DAMAGED_FILE = f"{FILE}.damaged"
 ROUNDS = RETENTION_SECONDS // SAMPLE_SECONDS
 #: Old rows are deleted once in this many rounds, which saves writes.
 EXPIRY_ROUNDS = 60
@@ -34,6 +35,7 @@ _TRANSIENT = (
     *(sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_PERM, sqlite3.SQLITE_READONLY),
 )
 #: With an exclusive lock, SQLite maps no shared memory, whose I/O errors would be signals that kill the apiserver.
+#: Earlier versions never read the log excerpts, and the trigger makes them delete those with their entries.
 _SETUP = f"""
 PRAGMA locking_mode = EXCLUSIVE;
 PRAGMA page_size = {PAGE_BYTES};
@@ -45,6 +47,7 @@ PRAGMA cache_size = -256;
 PRAGMA cache_spill = OFF;
 PRAGMA cell_size_check = ON;
 PRAGMA temp_store = MEMORY;
+PRAGMA secure_delete = ON;
 BEGIN;
 CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY, body BLOB);
 CREATE TABLE IF NOT EXISTS last_write (id INTEGER PRIMARY KEY, time REAL);
@@ -57,8 +60,16 @@ CREATE TABLE IF NOT EXISTS entries (
     id INTEGER UNIQUE, round INTEGER, tier INTEGER, namespace_uid TEXT, category TEXT,
     start_time REAL, end_time REAL, object TEXT, workload TEXT, body BLOB
 );
+CREATE TABLE IF NOT EXISTS diagnoses (id INTEGER PRIMARY KEY, cause TEXT, log_note TEXT);
+CREATE TABLE IF NOT EXISTS excerpts (id INTEGER PRIMARY KEY, lines TEXT);
+CREATE TRIGGER IF NOT EXISTS delete_diagnosis AFTER DELETE ON entries BEGIN
+    DELETE FROM diagnoses WHERE id = old.id;
+    DELETE FROM excerpts WHERE id = old.id;
+END;
 COMMIT;
 """
+#: The first diagnosis that has a log stays: after a restart, the same exit may be diagnosed again without one.
+_IS_UNDIAGNOSED = "SELECT 1 FROM entries WHERE id = :id AND NOT EXISTS (SELECT 1 FROM excerpts WHERE id = :id)"
 _UPSERT = """
 INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (id) DO UPDATE SET round = excluded.round, end_time = excluded.end_time, body = excluded.body
@@ -130,6 +141,14 @@ class Database:
                 _insert(connection, unwritten)
                 return query(connection), str(error)
 
+    def delete_excerpts(self) -> None:
+        """Overwrites all log excerpts, and deletes the damaged file, which may have some. Raises ERRORS."""
+        self._path.with_name(DAMAGED_FILE).unlink(missing_ok=True)
+        with self._transaction() as connection:
+            connection.execute("DELETE FROM excerpts")
+            connection.commit()
+            connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+
     def is_at_limit(self, namespace_uid: str, category: str) -> bool:
         """Returns whether such entries may have been deleted before their time. "" selects all."""
         with suppress(*ERRORS), self._transaction() as connection:
@@ -156,7 +175,7 @@ class Database:
             self.close()
             if not isinstance(error, OSError) and getattr(error, "sqlite_errorcode", 0) & 0xFF not in _TRANSIENT:
                 log.warning("%s is damaged, so a new history begins: %s", self._path, error)
-                self._path.replace(self._path.with_name(f"{FILE}.damaged"))
+                self._path.replace(self._path.with_name(DAMAGED_FILE))
                 self.was_lost = True
             raise
 
@@ -186,4 +205,10 @@ def _insert(connection: sqlite3.Connection, batch: Batch) -> int:
         source = record.tier, entry.namespaceUID, entry.category
         columns = entry.start, entry.end, entry.object, entry.workload or entry.object
         connection.execute(_UPSERT, (record_id, current, *source, *columns, msgspec.json.encode(entry)))
+    for record_id, diagnosis in batch.diagnoses.items():
+        if connection.execute(_IS_UNDIAGNOSED, {"id": record_id}).fetchone():
+            row = record_id, diagnosis.cause, diagnosis.logNote
+            connection.execute("REPLACE INTO diagnoses VALUES (?, ?, ?)", row)
+            if diagnosis.log:
+                connection.execute("INSERT INTO excerpts VALUES (?, ?)", (record_id, "\n".join(diagnosis.log)))
     return current

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
 from apimachinery.conditions import find_condition
-from contracts import problems
+from contracts import planned_stop, problems
 from contracts.history import Entry
 
 Keyed = Iterator[tuple[str, Entry]]
@@ -18,6 +18,12 @@ NODE_CHANGES = {
 }
 #: A worker can put tens of thousands into a pod's status, and each costs time on the apiserver's event loop.
 MAX_CONTAINERS = 50
+#: A node that is not Ready this long after its start has a problem.
+START_SECONDS = 300.0
+#: A new Node gets its first status within this time.
+_REGISTRATION_SECONDS = 30.0
+#: A new container's probes may fail for this long.
+CONTAINER_START_SECONDS = 60.0
 _BAD_CONDITIONS = ("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable")
 
 
@@ -36,7 +42,7 @@ def from_event(event: Obj) -> Keyed:
         reason=reason,
         message=event.get("message") or "",
         start=start,
-        end=max(start, _time(series.get("lastObservedTime") or event.get("lastTimestamp"))),
+        end=max(start, _last_seen(event)),
         count=max(1, series.get("count") or event.get("count") or 1),
         namespace="" if is_about_node else metadata["namespace"],
         object=f"{involved.get('kind', '')}/{involved.get('name', '')}",
@@ -44,8 +50,40 @@ def from_event(event: Obj) -> Keyed:
     yield metadata["uid"], entry
 
 
+def is_expected_probe_failure(event: Obj, pod: Obj | None) -> bool:
+    """Returns whether an Event says that a probe has failed while its pod was being started or deleted.
+
+    `pod` is the present one with the name that the Event has.
+    """
+    involved = event.get("involvedObject") or {}
+    if event.get("reason") != "Unhealthy" or involved.get("kind") != "Pod" or not involved.get("uid"):
+        return False
+    if pod is None or pod["metadata"]["uid"] != involved["uid"] or pod["metadata"].get("deletionTimestamp"):
+        return True
+    status = pod.get("status") or {}
+    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    for container in containers[:MAX_CONTAINERS]:
+        if (involved.get("fieldPath") or "").endswith(f"{{{container['name']}}}"):  # as in spec.containers{web}
+            state = container.get("state") or {}
+            if container.get("restartCount") or state.get("terminated"):
+                return False
+            started = _time((state.get("running") or {}).get("startedAt"))
+            return not started or _last_seen(event) - started < CONTAINER_START_SECONDS
+    return False
+
+
 def from_pod(pod: Obj) -> Keyed:
     """Yields the containers that have failed or were restarted, without their termination messages."""
+    for key, entry, _ in _exits(pod):
+        yield key, entry
+
+
+def termination(pod: Obj, key: str) -> Obj:
+    """Returns the ContainerStateTerminated behind a key of `from_pod`."""
+    return next(ended for found, _, ended in _exits(pod) if found == key)
+
+
+def _exits(pod: Obj) -> Iterator[tuple[str, Entry, Obj]]:
     metadata = pod["metadata"]
     status = pod.get("status") or {}
     is_stopping = metadata.get("deletionTimestamp") or find_condition(pod, "DisruptionTarget").get("status") == "True"
@@ -77,8 +115,9 @@ def from_pod(pod: Obj) -> Keyed:
                 end=time,
                 namespace=metadata["namespace"],
                 object=f"Pod/{metadata['name']}",
+                container="" if reason == "ContainerLost" else container["name"],
             )
-            yield f"{metadata['uid']}/{container['name']}/{ended.get('containerID') or time}", entry
+            yield f"{metadata['uid']}/{container['name']}/{ended.get('containerID') or time}", entry, ended
 
 
 def from_operation(operation: Obj) -> Keyed:
@@ -122,6 +161,7 @@ def from_problem(problem: problems.Problem) -> Entry:
         message="; ".join((summary, *problem.details[:1])),
         start=problem.since or problem.observedAt,
         end=problem.observedAt,
+        warning=problem.severity != "unknown",
         namespace=problem.namespace,
         namespaceUID=problem.namespaceUID,
         object=f"{problem.kind}/{problem.name}" if problem.kind else node,
@@ -134,16 +174,34 @@ def node_entry(name: str, reason: str, message: str, now: float, warning: bool =
     )
 
 
-def node_states(node: Obj, now: float) -> Keyed:
-    """Yields what is unusual about a Node at present."""
+def node_states(node: Obj, ongoing: Mapping[str, Entry], now: float) -> Keyed:
+    """Yields what is unusual about a Node at present. `ongoing` is the previous result."""
     name = node["metadata"]["name"]
     if (ready := find_condition(node, "Ready")) and ready.get("status") != "True":
-        yield "NotReady", node_entry(name, "NotReady", ready.get("message") or "", now, warning=True)
+        if _is_starting(node, ready, ongoing, now):
+            yield "Starting", node_entry(name, "Starting", "the node's components were started", now)
+        elif ready.get("reason") in (planned_stop.STOPPING, planned_stop.STOPPED):
+            yield "Stopped", node_entry(name, "Stopped", ready.get("message") or "", now)
+        else:
+            yield "NotReady", node_entry(name, "NotReady", ready.get("message") or "", now, warning=True)
     for type_ in _BAD_CONDITIONS:
         if (condition := find_condition(node, type_)).get("status") == "True":
             yield type_, node_entry(name, type_, condition.get("message") or "", now, warning=True)
     if (node.get("spec") or {}).get("unschedulable"):
         yield "Cordoned", node_entry(name, "Cordoned", "no new pods are scheduled on it", now)
+
+
+def _is_starting(node: Obj, ready: Obj, ongoing: Mapping[str, Entry], now: float) -> bool:
+    """Returns whether a Node is not Ready only because it has just been started. After a failure, that lasts."""
+    if ready.get("status") != "False" or "NotReady" in ongoing:
+        return False
+    if ready.get("reason") in (planned_stop.STOPPING, planned_stop.STOPPED):
+        return False
+    if "Starting" in ongoing:
+        return now - ongoing["Starting"].start < START_SECONDS
+    created = _time(node["metadata"].get("creationTimestamp"))
+    was_never_ready = abs(_time(ready.get("lastTransitionTime")) - created) < _REGISTRATION_SECONDS
+    return ready.get("reason") == planned_stop.STARTING or (was_never_ready and now - created < START_SECONDS)
 
 
 def node_changes(name: str, old: Mapping[str, str], new: Mapping[str, str], now: float) -> Keyed:
@@ -166,6 +224,10 @@ def downtime(last_write: float, stopped_at: float, has_rebooted: bool, now: floa
         (False, False): ("RecorderCrashed", "the apiserver was killed or has crashed"),
     }[has_rebooted, bool(stopped_at)]
     return gap(reason, f"nothing was recorded: {cause}", stopped_at or last_write, now)
+
+
+def _last_seen(event: Obj) -> float:
+    return _time((event.get("series") or {}).get("lastObservedTime") or event.get("lastTimestamp"))
 
 
 def _time(text: object) -> float:

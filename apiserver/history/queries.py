@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import asdict, astuple, replace
 
 from apiserver.history.batch import series_id
+from apiserver.history.rows import to_rows
 from contracts.history import SAMPLE_SECONDS, Entry, Point
 
 if TYPE_CHECKING:
     from sqlite3 import Connection
 
 MAX_ENTRIES = 2000
-#: Repetitions become one entry unless they are further apart. A crash loop waits up to five minutes.
-REPEAT_SECONDS = 360.0
 #: Samples that are further apart have a gap between them.
 GAP_SECONDS = 1.5 * SAMPLE_SECONDS
 #: The cluster's gaps concern everybody, and name nothing. If there are too many entries, each source gets its share.
@@ -30,7 +29,8 @@ WITH matching AS (
             AND (category = 'gap' OR :object IN ('', object, workload) AND :category IN ('', category))
     )
 )
-SELECT start_time, workload, body FROM entries WHERE id IN (
+SELECT start_time, workload, body, cause, log_note, lines
+FROM entries LEFT JOIN diagnoses USING (id) LEFT JOIN excerpts USING (id) WHERE id IN (
     SELECT id FROM matching
     ORDER BY row_number() OVER (PARTITION BY tier ORDER BY age, end_time DESC)
     LIMIT :most
@@ -57,37 +57,20 @@ class Query(msgspec.Struct, frozen=True, kw_only=True):
     points: int = 360
 
 
-def read_entries(query: Query, connection: Connection) -> tuple[list[Entry], float | None, bool]:
-    """Returns the entries, the time of the oldest round, and whether there may be more entries."""
-    rows = connection.execute(_ENTRIES, asdict(query) | {"most": MAX_ENTRIES})
-    # An update keeps these columns: by then, the pod that led to the workload may be gone.
-    entries = [
-        replace(msgspec.json.decode(body, type=Entry), start=start, workload=workload) for start, workload, body in rows
-    ]
+def read_entries(
+    query: Query, connection: Connection, with_logs: bool = False
+) -> tuple[list[Entry], float | None, bool]:
+    """Returns the rows of a timeline, the time of the oldest round, and whether there may be more entries."""
+    entries = []
+    for start, workload, body, cause, note, lines in connection.execute(
+        _ENTRIES, asdict(query) | {"most": MAX_ENTRIES}
+    ):
+        # An update keeps these columns: by then, the pod that led to the workload may be gone.
+        entry = replace(msgspec.json.decode(body, type=Entry), start=start, workload=workload)
+        log = tuple(lines.split("\n")) if lines and with_logs else ()
+        entries.append(replace(entry, diagnosis=cause or "", log=log, logNote=note or ""))
     (oldest,) = connection.execute("SELECT min(time) FROM rounds").fetchone()
-    return merge_repetitions(entries), oldest, len(entries) == MAX_ENTRIES
-
-
-def merge_repetitions(entries: Iterable[Entry]) -> list[Entry]:
-    """Makes one entry of a workload's successive Events or restarts with one reason. Returns the latest start first."""
-    merged: list[Entry] = []
-    last_index: dict[tuple[str, ...], int] = {}
-    for entry in sorted(entries, key=lambda item: item.start):
-        key = entry.namespaceUID, entry.workload or entry.object, entry.category, entry.reason
-        index = last_index.get(key) if entry.category in ("event", "restart") else None
-        if index is None or entry.start - merged[index].end > REPEAT_SECONDS:
-            last_index[key] = len(merged)
-            merged.append(entry)
-            continue
-        first = merged[index]
-        merged[index] = replace(
-            first,
-            end=max(first.end, entry.end),
-            count=first.count + entry.count,
-            message=max(first.message, entry.message, key=len),  # "Error: ErrImagePull" follows the one with the cause
-            object=first.object if first.object == entry.object else key[1],
-        )
-    return merged[::-1]
+    return to_rows(entries), oldest, len(entries) == MAX_ENTRIES
 
 
 def read_points(query: Query, connection: Connection) -> list[Point]:

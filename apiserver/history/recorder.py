@@ -15,8 +15,9 @@ from typing import TypeVar
 import msgspec
 
 from apimachinery import Obj
-from apiserver.history import database, entries, queries, spool
+from apiserver.history import database, entries, queries, rollouts, spool
 from apiserver.history.batch import Batch, Round, Tier, series_id
+from apiserver.history.crashes import CrashRecorder
 from apiserver.history.sampler import CONFIG_MAPS, Sampler
 from apiserver.history.sources import Sources
 from apiserver.history.tracker import NODES, PODS, Tracker
@@ -28,14 +29,16 @@ from component_base.isolated_io import run_isolated
 from component_base.tasks import spawn, wait_for_first
 from component_base.token_buckets import TokenBuckets
 from contracts import history, problems, storage_operations
-from contracts.history import SAMPLE_SECONDS
+from contracts.history import SAMPLE_SECONDS, Entry
 from kinds.resources import require
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 Describe = Callable[[Obj], entries.Keyed]
+#: Takes a key, its entry, and the object that it describes.
+Add = Callable[[str, Entry, Obj], None]
 #: Samples alone are written after this many rounds.
-ROUNDS_PER_WRITE = 2
+ROUNDS_PER_WRITE = 3
 #: A new entry is written after this delay, since a power loss may follow.
 WRITE_DELAY_SECONDS = 3.0
 #: Each tier gets this many such writes at once, and then one per interval, so that a crash loop wears no disk.
@@ -47,8 +50,9 @@ _OPERATIONS = ("clusterbackups", "volumetransfers", "clustermaintenances")
 
 
 class Recorder:
-    def __init__(self, directory: Path, sources: Sources, clock: Clock) -> None:
+    def __init__(self, directory: Path, sources: Sources, clock: Clock, with_logs: bool = True) -> None:
         self._directory = directory
+        self._with_logs = with_logs
         self._sources = sources
         self._clock = clock
         self._database = database.Database(directory)
@@ -57,6 +61,8 @@ class Recorder:
         self._lock = asyncio.Lock()
         self._tracker = Tracker(sources.objects, self._write_soon)
         self._sampler = Sampler(sources.objects, self._tracker, sources.read_counters, clock)
+        self._crashes = CrashRecorder(sources, self._tracker, clock, with_logs)
+        self._rollouts = rollouts.Rollouts(sources.objects)
         self._errors = ErrorIsolator("record history")
         self._early_writes = TokenBuckets(1 / WRITE_INTERVAL_SECONDS, WRITE_BURST, len(Tier))
         self._write_due = asyncio.Event()
@@ -72,6 +78,7 @@ class Recorder:
         try:
             await wait_for_first(self._sample_forever(), self._write_forever())
         finally:
+            self._crashes.cancel()
             self._tracker.state.stopped_at = self._clock.now()
             await asyncio.wait([spawn(self._close(), "close the history")], timeout=STOP_SECONDS)
 
@@ -98,8 +105,9 @@ class Recorder:
         return history.Usage(since=query.since, until=query.until, points=points, warnings=warnings)
 
     def _read_timeline(self, query: queries.Query, unwritten: Batch) -> history.Timeline:
-        unwritten = Batch(unwritten.records, unwritten.rounds[:1])
-        (found, oldest, has_more), error = self._database.read(unwritten, partial(queries.read_entries, query))
+        unwritten = Batch(unwritten.records, unwritten.rounds[:1], unwritten.diagnoses)
+        read = partial(queries.read_entries, query, with_logs=self._with_logs)
+        (found, oldest, has_more), error = self._database.read(unwritten, read)
         warnings = self._warnings(error)
         if has_more:
             warnings.append("older entries are left out; choose a shorter time, a category or a namespace")
@@ -129,11 +137,15 @@ class Recorder:
         self._sources.reflector.cache(CONFIG_MAPS).listen(self._on_config_map)
         for node in self._sources.reflector.cache(NODES).entries.values():
             self._observe_node(node.name)
+        for info in (rollouts.REPLICA_SETS, rollouts.CONTROLLER_REVISIONS):
+            self._follow_revisions(self._sources.reflector.cache(info))
         self._resumed_at = now
         self._write_due.set()
 
     async def _load(self) -> float:
         """Continues what the last run has saved, and returns the time of its last write. Raises database.ERRORS."""
+        if not self._with_logs:
+            await self._in_thread(self._database.delete_excerpts)
         saved, last_write = await self._in_thread(self._database.load)
         self._is_loaded = True
         now = self._clock.now()
@@ -175,13 +187,40 @@ class Recorder:
     def _follow_caches(self) -> None:
         """A custom resource gets a new cache whenever its definition changes."""
         reflector = self._sources.reflector
-        self._follow(reflector.cache(PODS), b'"terminated"', entries.from_pod)
-        self._follow(reflector.cache(require("v1", "events")), b'"Warning"', entries.from_event)
+        self._follow(reflector.cache(PODS), b'"terminated"', entries.from_pod, self._crashes.add)
+        self._follow(reflector.cache(require("v1", "events")), b'"Warning"', entries.from_event, self._add_event)
         for plural in _OPERATIONS:
             if info := self._sources.catalog.find(storage_operations.GROUP, storage_operations.VERSION, plural):
-                self._follow(reflector.cache(info), b'"phase"', entries.from_operation)
+                self._follow(reflector.cache(info), b'"phase"', entries.from_operation, self._add)
 
-    def _follow(self, cache: ResourceCache, marker: bytes, describe: Describe) -> None:
+    def _add(self, key: str, entry: Entry, _described: Obj) -> None:
+        self._tracker.add(key, entry, self._clock.now())
+
+    def _add_event(self, key: str, entry: Entry, event: Obj) -> None:
+        kind, _, name = entry.object.partition("/")
+        pod = self._sources.objects.get(PODS, entry.namespace, name) if kind == "Pod" else None
+        if not entries.is_expected_probe_failure(event, pod):
+            self._tracker.add(key, entry, self._clock.now(), is_urgent=entry.count == 1)
+
+    def _follow_revisions(self, cache: ResourceCache) -> None:
+        def record(revision: CacheEntry, is_replay: bool) -> None:
+            with self._errors.isolate(revision.key):
+                now = self._clock.now()
+                for key, entry in self._rollouts.observe(revision.peek(), None if is_replay else now):
+                    if entry.end >= self._replay_since or not is_replay:
+                        self._tracker.add(key, entry, now)
+
+        def on_change(change: WatchCacheEvent) -> None:
+            if change.type == DELETED:
+                self._rollouts.forget(change.entry.peek())
+            else:
+                record(change.entry, is_replay=False)
+
+        cache.listen(on_change)
+        for existing in sorted(cache.entries.values(), key=lambda item: rollouts.revision_number(item.peek())):
+            record(existing, is_replay=True)
+
+    def _follow(self, cache: ResourceCache, marker: bytes, describe: Describe, add: Add) -> None:
         """Records a cache's objects and their changes. Those without `marker` in their JSON are not even decoded."""
 
         def record(new: CacheEntry, old: CacheEntry | None, since: float) -> None:
@@ -189,9 +228,10 @@ class Recorder:
                 return
             with self._errors.isolate(new.key):
                 known = dict(describe(old.peek())) if old else {}
-                for key, entry in describe(new.peek()):
+                described = new.peek()
+                for key, entry in describe(described):
                     if entry.end >= since and known.get(key) != entry:
-                        self._tracker.add(key, entry, self._clock.now())
+                        add(key, entry, described)
 
         def on_change(change: WatchCacheEvent) -> None:
             if change.type != DELETED:
@@ -220,6 +260,9 @@ class Recorder:
     async def _sample(self, now: float) -> None:
         self._tracker.rank_namespaces(now)
         self._follow_caches()
+        self._crashes.forget_ended_loops()
+        for name in self._tracker.starting_nodes():  # one that hangs does not change
+            self._observe_node(name)
         self._observe_problems()
         is_down = bool(await self._sources.check_datastore())
         self._set_gap("DatastoreUnavailable", "only usage was recorded: the datastore did not respond", is_down)

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
+from apimachinery import Obj
 from apiserver.catalog import Catalog
 from apiserver.interfaces import InternalObjectClient
 from apiserver.storage.reflector import Reflector
@@ -17,3 +18,5 @@ class Sources:
     read_counters: Callable[[str], Awaitable[NodeCounters | None]]
     #: Returns an error, or "".
     check_datastore: Callable[[], Awaitable[str]]
+    #: Takes a pod, a container's name and `previous`; see `crashes.read_log`.
+    read_log: Callable[[Obj, str, bool], Awaitable[str | None]]

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
 from apiserver.history import entries
-from apiserver.history.batch import Batch, Pending, Record, State, Tier, bounded, digest
+from apiserver.history.batch import Batch, Diagnosis, Pending, Record, State, Tier, bounded, digest
 from apiserver.interfaces import InternalObjectClient
 from contracts.history import RETENTION_SECONDS, Entry
 from contracts.problems import ProblemList
@@ -50,12 +50,20 @@ class Tracker:
                     object_ = f"{owner['kind']}/{owner['name']}"
         return object_
 
-    def add(self, key: str, entry: Entry, now: float) -> None:
-        """Records something that is over. Times that cannot be right, as from a node's wrong clock, are replaced."""
-        if placed := self._place(entry):
+    def add(self, key: str, entry: Entry, now: float, is_urgent: bool = True) -> None:
+        """Records something that is over. Times that cannot be right, as from a node's wrong clock, are replaced.
+
+        A repetition is not urgent: it waits for the next regular write.
+        """
+        if placed := self.place(entry):
             end = entry.end if now - RETENTION_SECONDS < entry.end <= now else now
             is_plausible = abs(entry.end - end) <= SKEW_SECONDS and 0 < entry.start <= end
-            self._append(key, replace(placed, start=entry.start if is_plausible else end, end=end), now)
+            self._append(key, replace(placed, start=entry.start if is_plausible else end, end=end), now, is_urgent)
+
+    def add_diagnosis(self, entry_id: int, diagnosis: Diagnosis, tier: Tier, is_urgent: bool) -> None:
+        self.pending.add_diagnosis(entry_id, diagnosis)
+        if is_urgent:
+            self._on_change(tier)
 
     def set_ongoing(self, group: str, current: Mapping[str, Entry], now: float) -> None:
         """Starts the new entries of a group, and ends those that it no longer has."""
@@ -76,13 +84,18 @@ class Tracker:
             # The Node's condition has more exact times.
             if problem.severity == "note" or problem.id == f"node/{problem.node}/not-ready":
                 continue
-            if entry := self._place(entries.from_problem(problem)):
+            # Checks also miss a round while nodes start, or while the host is busy.
+            if problem.severity == "unknown" and not problem.firing:
+                continue
+            if entry := self.place(entries.from_problem(problem)):
                 start = now if problem.id in known else min(entry.start, now)  # its reason may have changed
                 current[f"{problem.id} {entry.namespaceUID} {entry.reason}"] = replace(entry, start=start)
         self.set_ongoing("problems", current, now)
 
     def observe_node(self, name: str, node: Obj | None, now: float) -> None:
-        self.set_ongoing(f"node/{name}", dict(entries.node_states(node, now)) if node else {}, now)
+        group = f"node/{name}"
+        states = dict(entries.node_states(node, self.state.ongoing.get(group, {}), now)) if node else {}
+        self.set_ongoing(group, states, now)
         old = self.state.nodes.pop(name, {})
         if node is None:
             self.add(f"{name}/removed/{now}", entries.node_entry(name, "Removed", "the Node was deleted", now), now)
@@ -93,6 +106,9 @@ class Tracker:
         for key, entry in entries.node_changes(name, old, new, now):
             self.add(key, entry, now)
 
+    def starting_nodes(self) -> list[str]:
+        return [name for name in self.state.nodes if "Starting" in self.state.ongoing.get(f"node/{name}", ())]
+
     def unwritten(self, now: float) -> Batch:
         """Returns what a query must see besides the database's rows."""
         batch = self.pending.snapshot()
@@ -102,12 +118,13 @@ class Tracker:
                 batch.records[digest(group, key)] = Record(self.tier(entry.namespaceUID), current)
         return batch
 
-    def _append(self, key: str, entry: Entry, now: float) -> None:
+    def _append(self, key: str, entry: Entry, now: float, is_urgent: bool = True) -> None:
         tier = self.tier(entry.namespaceUID)
         self.pending.add(key, Record(tier, entry), now)
-        self._on_change(tier)
+        if is_urgent:
+            self._on_change(tier)
 
-    def _place(self, entry: Entry) -> Entry | None:
+    def place(self, entry: Entry) -> Entry | None:
         """Adds the namespace's UID and the workload. Returns None if the entry's namespace no longer exists."""
         if not entry.namespace:
             return entry

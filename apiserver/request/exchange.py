@@ -47,6 +47,8 @@ class HttpExchange:
         self.query = head.query
         self.target = head.target
         self.user: User = ANONYMOUS
+        #: Its sender, if that acts as another `user`.
+        self.impersonator: User | None = None
         #: The verb that allowed its sender to act as `user`, if it is one for constrained impersonation.
         self.impersonation_constraint = ""
         self.warnings: list[str] = []

@@ -79,15 +79,13 @@ async def diagnose_for_publication(reader: Reader, obj: Obj, now: float) -> Diag
         if query.namespace != namespace_of(obj) and query.kind != "StorageClass":
             raise UnavailableError("it is outside the namespace")
         if isinstance(query, ListQuery) and query.kind == "Event":
-            return list(
-                filterfalse(_may_quote_output, await reader.list("Event", query.namespace, fields=query.fields))
-            )
+            return list(filterfalse(may_quote_output, await reader.list("Event", query.namespace, fields=query.fields)))
         return await _fetch(reader, query, now, probe=False)
 
     return (await _run_rules([obj], Collected(withholds_output=True), fetch, now))[0]
 
 
-def _may_quote_output(event: Obj) -> bool:
+def may_quote_output(event: Obj) -> bool:
     """Returns whether an event may contain a hook's output, or a command line with expanded variables."""
     if event.get("reason") == "Failed":
         return not event.get("message", "").startswith("Failed to pull image")

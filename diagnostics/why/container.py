@@ -9,11 +9,11 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from apimachinery import Obj
-from apimachinery.jsonpath import find
 from component_base.suggested_commands import shell_command
 from diagnostics.trace.sockets import is_simulated
 from diagnostics.why import log_errors, text
 from diagnostics.why.evidence import Evidence
+from diagnostics.why.exit_snapshot import secret_names
 from diagnostics.why.objects import container_specs, field, name_of, namespace_of, owner_of
 
 
@@ -203,9 +203,8 @@ class Container:
 
     @cached_property
     def _secret_values(self) -> set[str] | None:
-        paths = ("secretKeyRef.name", "secretRef.name", "secret.secretName", "secret.name")
         values = set()
-        names = {name for path in paths for name in find(f".spec..{path}", self.pod)}
+        names = secret_names(self.pod)
         for name in names:
             secret = self.source("Secret", name)
             values |= {line.strip() for value in data_of(secret).values() for line in value.splitlines()}

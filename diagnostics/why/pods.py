@@ -99,7 +99,7 @@ def _check_container(container: Container) -> Finding | None:
         fact = (
             f"{reference(container.pod)}: {container} exited with code {ended.get('exitCode')} ({ended.get('reason')})"
         )
-        return _explain_failure(container).observing(f"{fact}; restarts: {container.status.get('restartCount', 0)}")
+        return explain_failure(container).observing(f"{fact}; restarts: {container.status.get('restartCount', 0)}")
     if container.is_running and container.is_init:
         return _running_init_container(container)
     if container.is_running and not container.status.get("ready"):
@@ -143,7 +143,8 @@ def _start_error(container: Container, message: str) -> Finding:
     return messages.explain(message, container.pod, container.evidence, **container.placeholders)
 
 
-def _explain_failure(container: Container) -> Finding:
+def explain_failure(container: Container) -> Finding:
+    """Explains the last exit of a container."""
     ended = container.last_exit
     reason = ended.get("reason", "")
     if reason == "OOMKilled":

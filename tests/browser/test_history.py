@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from apiserver.history.batch import Batch, Record, Round, Tier, series_id
+from apiserver.history.batch import Batch, Diagnosis, Record, Round, Tier, series_id
 from apiserver.history.database import ROUNDS, Database
 from contracts.history import Entry
 from skiff.node.addons import bootstrap_manifests
@@ -46,7 +46,8 @@ def save_week(shop: Shop, directory: Path) -> None:
             )
             records[hash(entry)] = Record(Tier.OLD_NAMESPACES, entry)
     with closing(Database(directory)) as database:
-        database.write(Batch(records, rounds), b"{}", now)
+        diagnosis = Diagnosis(cause="It needs more memory", log=(f"<i>{'x' * 300}</i>",))
+        database.write(Batch(records, rounds, dict.fromkeys(records, diagnosis)), b"{}", now)
 
 
 @pytest.fixture(scope="module")
@@ -70,6 +71,13 @@ def test_a_tenant_sees_last_night(page: Page, shop: Shop, width: int) -> None:
     page.get_by_text("peak 900 MiB").wait_for()
     expect(restarts).to_contain_text(["<b>shop"])
     expect(restarts).to_have_count(1)
+    expect(restarts).to_contain_text("It needs more memory")
+    expect(restarts.get_by_role("group", name="Log excerpt")).to_contain_text("<i>xxx")
+    chart_top, entries_top = (
+        page.get_by_text(title, exact=True).evaluate("title => title.getBoundingClientRect().top")
+        for title in ("Memory", "What happened")
+    )
+    assert (entries_top < chart_top) == (width == 390)
     expect(page.locator(".happening[data-category=gap]")).to_contain_text("nothing was recorded")
     has_line = """(canvas, x) => canvas.getContext("2d").getImageData(canvas.width * x, 0, 1, canvas.height).data
         .some((red, index, all) => index % 4 === 0 && all[index + 3] > 200 && red - all[index + 1] > 60)"""

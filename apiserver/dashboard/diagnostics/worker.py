@@ -4,12 +4,9 @@ import asyncio
 import contextlib
 import itertools
 import logging
-import os
-import resource
 import signal
 import socket
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
 import msgspec
 
@@ -25,6 +22,7 @@ from apiserver.dashboard.diagnostics.protocol import (
     write_message,
 )
 from apiserver.dashboard.diagnostics.queries import run_query
+from component_base.processes import limit_as_helper
 from component_base.size_limits import SizeLimitExceededError
 from component_base.tasks import spawn
 from kubeclient.rest import RestResponse, error_from_response
@@ -32,7 +30,6 @@ from kubeclient.rest import RestResponse, error_from_response
 log = logging.getLogger(__name__)
 
 MAX_MEMORY_BYTES = 512 * 1024 * 1024
-NICENESS = 5
 
 
 class _RelayedClient:
@@ -101,11 +98,7 @@ async def _serve() -> None:
 
 
 def main() -> None:
-    os.nice(NICENESS)
-    with contextlib.suppress(OSError, ValueError):  # the limit is already lower, or this is not Linux
-        resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
-    with contextlib.suppress(OSError):  # do not inherit the apiserver's protection from the OOM killer
-        Path("/proc/self/oom_score_adj").write_text("1000")
+    limit_as_helper(MAX_MEMORY_BYTES)
     asyncio.run(_serve())
 
 

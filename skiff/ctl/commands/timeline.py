@@ -1,5 +1,7 @@
 """`timeline`: lists what has happened in the last week."""
 
+from collections.abc import Iterator
+
 import click
 import msgspec
 
@@ -24,7 +26,7 @@ async def timeline_command(
     until: str,
     category: str | None,
 ) -> None:
-    """Show past problems, warning Events, restarts, reboots, upgrades, backups, restores and moves, for up to a week.
+    """Show past problems, crashes with their causes, rollouts, reboots, backups and restores, for up to a week.
 
     \b
     skiffctl timeline -A --since 12h      all namespaces, the nodes and the cluster
@@ -37,7 +39,11 @@ async def timeline_command(
         return
     if timeline.entries:
         header = ["START", "END", *(["NAMESPACE"] if everywhere else []), "CATEGORY", "REASON", "OBJECT", "MESSAGE"]
-        print_table([header, *(_row(entry, everywhere) for entry in reversed(timeline.entries))])
+        rows = [header]
+        for entry in reversed(timeline.entries):
+            rows.append(_row(entry, everywhere))
+            rows += [[*[""] * (len(header) - 1), line] for line in _details(entry)]
+        print_table(rows)
     else:
         click.echo("No entries in this time.", err=True)
     hint = "" if everywhere or words else " -A adds the nodes, backups and other namespaces."
@@ -51,7 +57,23 @@ def _row(entry: Entry, with_namespace: bool) -> list[str]:
         "ongoing" if entry.ongoing else end,
         *([entry.namespace or "-"] if with_namespace else []),
         entry.category,
-        entry.reason + (f" (x{entry.count})" if entry.count > 1 else ""),
+        _reason(entry),
         entry.object or "-",
-        entry.message,
+        entry.message + (f" in revision {entry.revision}" if entry.container and entry.revision else ""),
     ]
+
+
+def _reason(entry: Entry) -> str:
+    return entry.reason + (f" (x{entry.count})" if entry.count > 1 else "")
+
+
+def _details(entry: Entry) -> Iterator[str]:
+    """Yields the lines below an entry's message."""
+    if entry.diagnosis:
+        yield f"  cause: {entry.diagnosis}"
+    for line in entry.log:
+        yield f"  log: {line}"
+    if entry.logNote:
+        yield f"  ({entry.logNote})"
+    if entry.related:
+        yield f"  related: {', '.join(map(_reason, entry.related))}"

@@ -1,7 +1,11 @@
 """The history of real apiservers: who may read it, and what survives restarts and damage."""
 
+import json
+import re
 import subprocess
 import sys
+import time
+import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -9,7 +13,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from apimachinery import Obj
+from apimachinery import Obj, timestamps
 from contracts import storage_operations
 from contracts.history import api_path
 from skiff.node.addons import bootstrap_manifests, storage_crds
@@ -18,6 +22,9 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 MERGE = {"content-type": "application/merge-patch+json"}
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
+AS_ANN = {"Impersonate-User": "ann"}
+OUTPUT = "private output"
 
 
 class Site:
@@ -89,6 +96,81 @@ def test_a_tenant_sees_only_its_namespace_through_any_worker(site: Site) -> None
             assert ann.get(f"{api_path('usage', 'shop')}?{query}").status_code == 400, query
     assert api.get(f"{api_path('timeline')}?fieldSelector=metadata.name=x").status_code == 405
     assert api.get(api_path("timeline", "missing")).status_code == 404
+
+
+def crash(api: httpx.Client, namespace: str) -> None:
+    """Its node does not exist, so the excerpt has only the termination message."""
+    pods = f"/api/v1/namespaces/{namespace}/pods"
+    create(api, pods, "web", spec={"nodeName": "gone", "containers": [{"name": "app", "image": "web"}]})
+    ended = {"exitCode": 1, "reason": "Error", "message": f"{OUTPUT} of {namespace}", "containerID": "a://b"}
+    ended["finishedAt"] = timestamps.format(time.time())
+    status = {"containerStatuses": [{"name": "app", "state": {"terminated": ended}}]}
+    api.patch(f"{pods}/web/status", json={"status": status}, headers=MERGE).raise_for_status()
+
+
+def logs(api: httpx.Client, namespace: str = "", headers: dict[str, str] | None = None) -> list[str]:
+    """Returns the namespaces whose container output is anywhere in the timeline."""
+    response = api.get(api_path("timeline", namespace), headers=headers).raise_for_status()
+    return sorted(re.findall(rf"{OUTPUT} of (\w+)", response.text))
+
+
+def grant(api: httpx.Client, user: str, namespace: str, **rule: list[str]) -> str:
+    """Returns the path of the binding. It is for the whole cluster if `namespace` is empty."""
+    name = f"{user}-{uuid.uuid4()}"
+    create(api, f"{RBAC}/clusterroles", name, rules=[rule])
+    bindings = f"{RBAC}/namespaces/{namespace}/rolebindings" if namespace else f"{RBAC}/clusterrolebindings"
+    create(
+        api, bindings, name, roleRef={"kind": "ClusterRole", "name": name}, subjects=[{"kind": "User", "name": user}]
+    )
+    return f"{bindings}/{name}"
+
+
+def test_an_excerpt_needs_the_logs_of_its_namespace_at_each_read(site: Site, tmp_path: Path) -> None:
+    policy: Obj = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy"}
+    policy["rules"] = [{"level": "RequestResponse", "resources": [{"group": "history.skiff.dev"}]}]
+    (tmp_path / "policy").write_text(json.dumps(policy))
+    flags = "--disable-admission-plugins=ServiceAccount", f"--audit-policy-file={tmp_path}/policy"
+    server, api = site.start(*flags, f"--audit-log-path={tmp_path}/audit.log")
+    for namespace in ("bank", "shop"):
+        create(api, "/api/v1/namespaces", namespace)
+        crash(api, namespace)
+    eventually(lambda: logs(api) == ["bank", "shop"], "both crashes are diagnosed", pause=0.2)
+    for namespace in ("bank", "shop"):
+        api.delete(f"/api/v1/namespaces/{namespace}/pods/web?gracePeriodSeconds=0").raise_for_status()
+    pods_log = {"apiGroups": [""], "resources": ["pods/log"], "verbs": ["get"]}
+    grant(api, "ann", "", apiGroups=["history.skiff.dev"], resources=["timeline"], verbs=["list"])
+    grant(api, "ann", "shop", **pods_log, resourceNames=["web", ""])
+    grant(api, "ann", "shop", apiGroups=[""], resources=["pods"], verbs=["get", "list"])
+    with server.http("ann", ()) as ann, server.http("bob", ()) as bob:
+        assert logs(ann) == logs(ann, "shop") == []
+        assert "pods/log" in expect(ann, "shop", "ContainerExited")[0]["logNote"]
+        binding = grant(api, "ann", "shop", **pods_log)
+        assert logs(ann) == logs(ann, "shop") == logs(api, headers=AS_ANN) == ["shop"]
+        grant(api, "bob", "", apiGroups=["authentication.k8s.io"], resources=["users"], verbs=["impersonate:user-info"])
+        grant(api, "bob", "", apiGroups=["*"], resources=["timeline"], verbs=["impersonate-on:user-info:list"])
+        assert logs(bob, headers=AS_ANN) == []
+        api.delete(binding).raise_for_status()
+        assert logs(ann) == []
+
+        deleted = api.delete("/api/v1/namespaces/bank").json()
+        api.put("/api/v1/namespaces/bank/finalize", json=deleted | {"spec": {}}).raise_for_status()
+        create(api, "/api/v1/namespaces", "bank")
+        grant(api, "ann", "bank", **pods_log)
+        assert logs(ann) == logs(ann, "bank") == []
+        grant(api, "ann", "", **pods_log)
+        assert logs(ann) == ["bank", "shop"]
+    server.stop()
+    assert "timeline" in (tmp_path / "audit.log").read_text()
+    assert OUTPUT not in (tmp_path / "audit.log").read_text() + server.text()
+
+    server, api = site.start()
+    eventually(lambda: api.get(api_path("timeline")).is_success, "the recorder runs", pause=0.1)
+    assert logs(api) == ["bank", "shop"]
+    server.stop()
+    _, api = site.start("--history-log-excerpts=false")
+    expect(api, "shop", "ContainerExited", "RecorderStopped", "RecorderStopped")
+    assert logs(api) == []
+    assert not [path for path in (tmp_path / "history").iterdir() if OUTPUT.encode() in path.read_bytes()]
 
 
 def test_restarts_repeat_nothing_and_damage_stops_nothing(site: Site, tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
 from apiserver.catalog import Catalog
-from apiserver.history import batch, database, entries, queries, recorder, sampler
+from apiserver.history import batch, database, entries, queries, recorder, rows, sampler
 from apiserver.history.batch import Batch, Pending, Record, Round, Tier, series_id
 from apiserver.history.database import Database
 from apiserver.history.sources import Sources
@@ -141,7 +141,7 @@ def test_a_deleted_file_is_created_again(saved: Database, tmp_path: Path) -> Non
 
 def test_a_crash_loop_is_one_entry_until_it_pauses() -> None:
     crashes = [replace(EVENT, start=time, end=time) for time in (0, 300, 600, 4000)]
-    assert [(e.start, e.end, e.count) for e in queries.merge_repetitions(crashes)] == [(4000, 4000, 1), (0, 600, 3)]
+    assert [(e.start, e.end, e.count) for e in rows.to_rows(crashes)] == [(4000, 4000, 1), (0, 600, 3)]
 
 
 def test_problems_have_a_start_and_an_end_and_stay_with_their_namespace() -> None:
@@ -166,6 +166,60 @@ def test_a_tenant_learns_only_its_part_of_a_transfer() -> None:
         tracker.add(key, entry, NOW)
     messages = {entry.namespaceUID: entry.message for entry in seen(tracker)}
     assert messages == {"": "bank/secret is held", "shop-uid": "from node a to node b"}
+
+
+def test_a_check_that_could_not_run_is_recorded_only_if_that_lasts() -> None:
+    _, tracker = tracked()
+    unknown = Problem(id="a", check="", reason="NotChecked", severity="unknown", subject="", message="", since=NOW)
+    tracker.observe_problems(ProblemList(problems=[unknown]), NOW)
+    assert not seen(tracker)
+    tracker.observe_problems(ProblemList(problems=[replace(unknown, firing=True)]), NOW + 600)
+    assert [(entry.start, entry.warning) for entry in seen(tracker)] == [(NOW, False)]
+
+
+def test_checks_that_could_not_run_are_no_rows_next_to_the_problem() -> None:
+    slow = replace(EVENT, category="problem", reason="APIUnavailable", end=NOW + 900)
+    unchecked = [replace(slow, reason="NotChecked", message=check) for check in ("backups", "workloads")]
+    assert rows.to_rows([*unchecked, slow]) == [replace(slow, related=tuple(unchecked))]
+    assert [len(row.related) for row in rows.to_rows(unchecked)] == [1]
+    for unrelated in (replace(slow, namespaceUID="shop"), replace(slow, end=NOW + 1)):
+        assert len(rows.to_rows([unchecked[0], unrelated])) == 2
+
+
+def test_probes_may_fail_while_a_pod_starts_or_is_deleted() -> None:
+    def is_expected(seconds: int, restarts: int = 0, reason: str = "Unhealthy", **metadata: str) -> bool:
+        involved = {"kind": "Pod", "uid": "u", "fieldPath": "spec.containers{app}"}
+        event = {"reason": reason, "involvedObject": involved, "lastTimestamp": timestamps.format(NOW + seconds)}
+        app = {"name": "app", "restartCount": restarts, "state": {"running": {"startedAt": timestamps.format(NOW)}}}
+        pod = {"metadata": {"uid": "u", **metadata}, "status": {"containerStatuses": [{"name": "other"}, app]}}
+        return entries.is_expected_probe_failure(event, pod)
+
+    assert all([is_expected(20), is_expected(900, deletionTimestamp="now"), is_expected(900, uid="its successor")])
+    assert not any([is_expected(90), is_expected(20, restarts=1), is_expected(20, reason="FailedMount")])
+
+
+STARTING, FAILING, READY = ("False", "NodeStarting"), ("False", "KubeletNotReady"), ("True", "KubeletReady")
+
+
+@pytest.mark.parametrize(
+    ("age", "conditions", "expected"),
+    [
+        (0, {0: FAILING, 40: READY}, ["Starting"]),
+        (9000, {0: STARTING, 20: FAILING, 40: READY}, ["Starting"]),
+        (9000, {0: ("False", "NodeStopped"), 900: STARTING, 940: READY}, ["Stopped", "Starting"]),
+        (9000, {0: STARTING, 400: STARTING, 460: STARTING}, ["Starting", "NotReady"]),
+        (9000, {0: ("Unknown", "NodeStatusUnknown"), 60: STARTING, 90: READY}, ["NotReady"]),
+        (100, {0: FAILING}, ["NotReady"]),
+    ],
+    ids=["first start", "reboot", "down and up", "a start that hangs", "a lost node returns", "a young node fails"],
+)
+def test_only_a_start_that_fails_is_a_problem(age: int, conditions: dict[int, tuple[str, str]], expected: Obj) -> None:
+    _, tracker = tracked()
+    metadata = {"name": "a", "creationTimestamp": timestamps.format(NOW - age)}
+    for seconds, (status, reason) in conditions.items():
+        ready = {"type": "Ready", "status": status, "reason": reason, "lastTransitionTime": timestamps.format(NOW)}
+        tracker.observe_node("a", {"metadata": metadata, "status": {"conditions": [ready]}}, NOW + seconds)
+    assert [(entry.reason, entry.warning) for entry in seen(tracker)] == [(r, r == "NotReady") for r in expected]
 
 
 @pytest.mark.parametrize("time", [0, 86_400, 2 * NOW])
@@ -231,7 +285,7 @@ async def test_the_recorder_notes_a_lost_quorum_a_clock_step_and_missing_checks(
     finished = asyncio.Event()
     clock = FastClock()
     unused: Any = None
-    sources = Sources(MemoryObjects(), Reflector(unused, clock), Catalog(), unused, check_datastore)
+    sources = Sources(MemoryObjects(), Reflector(unused, clock), Catalog(), unused, check_datastore, unused)
     await run_until(finished, recorder.Recorder(tmp_path, sources, clock).run())
     with closing(Database(tmp_path)) as saved:
         gaps = [(entry.reason, entry.start - NOW, entry.end - NOW) for entry in read(saved)]

@@ -34,7 +34,7 @@ async def recording(directory: Path) -> AsyncIterator[recorder.Recorder]:
     started = asyncio.Event()
     clock = ManualClock(NOW)
     unused: Any = None
-    sources = Sources(MemoryObjects(), Reflector(unused, clock), Catalog(), unused, check_datastore)
+    sources = Sources(MemoryObjects(), Reflector(unused, clock), Catalog(), unused, check_datastore, unused)
     running = recorder.Recorder(directory, sources, clock)
     task = spawn(running.run(), "record")
     try:

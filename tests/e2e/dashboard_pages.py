@@ -38,7 +38,11 @@ def chromium_on(host: Host, directory: Path, *flags: str) -> Iterator[Browser]:
 
 def visit(browser: Browser, cluster: Host, token: str, route: str, **options: Any) -> Page:
     """Logs in."""
-    server = KubeConfig.load(cluster.kubeconfig).server
+    return visit_server(browser, KubeConfig.load(cluster.kubeconfig).server, token, route, **options)
+
+
+def visit_server(browser: Browser, server: str, token: str, route: str, **options: Any) -> Page:
+    """Logs in at a URL, for a host whose kubeconfig is among its own files."""
     context = browser.new_context(ignore_https_errors=True, base_url=server, **options)
     context.set_default_timeout(TIMEOUT_MS)
     page = context.new_page()

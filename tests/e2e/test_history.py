@@ -21,7 +21,7 @@ from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
 from tests.e2e.cluster import eventually
-from tests.e2e.dashboard_pages import DESKTOP, chromium_on, go
+from tests.e2e.dashboard_pages import DESKTOP, chromium_on, go, visit_server
 from tests.e2e.nodes import system_lan
 from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.host import SKIFF
@@ -142,11 +142,9 @@ def save_screenshots(site: FaultyNode, directory: Path, scratch: Path) -> None:
     )
     with chromium_on(site.host, scratch) as browser:
         server = f"https://{site.host.address}:6443"
-        page = browser.new_page(ignore_https_errors=True, base_url=server, viewport=DESKTOP, timezone_id="UTC")
-        go(page, "")
-        page.get_by_label("Token").fill(site.kubectl("create", "token", "owner"))
-        page.get_by_role("button", name="Log in").click()
-        page.get_by_role("button", name="Account").wait_for()
+        page = visit_server(
+            browser, server, site.kubectl("create", "token", "owner"), "", viewport=DESKTOP, timezone_id="UTC"
+        )
         for route in ("overview", "nodes/a", *(f"apps/deployments/default/{name}" for name in WORKLOADS), "history"):
             go(page, route)
             page.wait_for_timeout(1000)

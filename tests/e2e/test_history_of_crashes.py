@@ -15,7 +15,7 @@ from playwright.sync_api import ViewportSize, expect
 from contracts.history import Entry, Timeline, api_path
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import eventually
-from tests.e2e.dashboard_pages import DESKTOP, chromium_on, go, visit
+from tests.e2e.dashboard_pages import DESKTOP, chromium_on, go, visit_server
 from tests.e2e.nodes import system_lan
 from tests.e2e.volume_client import VolumeClient
 from tests.support.hosts.host import SKIFF
@@ -103,9 +103,12 @@ def break_and_repair(site: Site) -> None:
 
 def save_screenshots(site: Site, directory: Path, scratch: Path) -> None:
     site.kubectl("create", "serviceaccount", "owner")
-    site.kubectl("create", "clusterrolebinding", "owner", "--clusterrole=view", "--serviceaccount=default:owner")
+    site.kubectl(
+        "create", "clusterrolebinding", "owner", "--clusterrole=cluster-admin", "--serviceaccount=default:owner"
+    )
     with chromium_on(site.host, scratch) as browser:
-        page = visit(browser, site.host, site.kubectl("create", "token", "owner"), "history", timezone_id="UTC")
+        server, token = f"https://{site.host.address}:6443", site.kubectl("create", "token", "owner")
+        page = visit_server(browser, server, token, "history", timezone_id="UTC")
         for size, viewport in (("desktop", DESKTOP), ("phone", ViewportSize(width=390, height=844))):
             page.set_viewport_size(viewport)
             for route in ("history", "apps/deployments/default/web"):

@@ -24,6 +24,10 @@ START_SECONDS = 300.0
 _REGISTRATION_SECONDS = 30.0
 #: A new container's probes may fail for this long.
 CONTAINER_START_SECONDS = 60.0
+#: The reason of an exit that was no crash.
+STOPPED = "ContainerStopped"
+#: The kubelet may report a new sandbox this late, and so after the exit of its first container.
+_STATUS_DELAY_SECONDS = 10.0
 _BAD_CONDITIONS = ("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable")
 
 
@@ -104,6 +108,8 @@ def _exits(pod: Obj) -> Iterator[tuple[str, Entry, Obj]]:
                 continue
             elif ended.get("reason") in ("Unknown", "ContainerStatusUnknown"):
                 reason, outcome = "ContainerLost", "was found stopped, as after a reboot"
+            elif _was_stopped_with_sandbox(pod, ended):
+                reason, outcome = STOPPED, "was stopped with its pod's sandbox, as when its node is shut down"
             else:
                 reason, outcome = "ContainerExited", f"exited with code {code}"
             time = _time(ended.get("finishedAt"))
@@ -115,9 +121,21 @@ def _exits(pod: Obj) -> Iterator[tuple[str, Entry, Obj]]:
                 end=time,
                 namespace=metadata["namespace"],
                 object=f"Pod/{metadata['name']}",
-                container="" if reason == "ContainerLost" else container["name"],
+                warning=reason != STOPPED,
+                container="" if reason in ("ContainerLost", STOPPED) else container["name"],
             )
             yield f"{metadata['uid']}/{container['name']}/{ended.get('containerID') or time}", entry, ended
+
+
+def _was_stopped_with_sandbox(pod: Obj, ended: Obj) -> bool:
+    """Returns whether a signal has ended a container, and the pod's sandbox has stopped since."""
+    sandbox = find_condition(pod, "PodReadyToStartContainers")
+    finished = _time(ended.get("finishedAt"))
+    if not sandbox or ended.get("exitCode", 0) not in (0, 137, 143) or pod["status"].get("phase") == "Failed":
+        return False
+    if finished - _time(ended.get("startedAt")) < _STATUS_DELAY_SECONDS:
+        return False
+    return sandbox.get("status") == "False" or _time(sandbox.get("lastTransitionTime")) >= finished
 
 
 def from_operation(operation: Obj) -> Keyed:

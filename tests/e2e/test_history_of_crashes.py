@@ -115,6 +115,7 @@ def save_screenshots(site: Site, directory: Path, scratch: Path) -> None:
                 go(page, route)
                 page.wait_for_timeout(2000)
                 page.get_by_role("group", name="Log excerpt").get_by_text("unknown flag").wait_for()
+                page.get_by_role("img", name="Memory over time").locator("canvas").wait_for()
                 expect(page.get_by_text("Loading…")).to_have_count(0, timeout=60_000)
                 page.screenshot(path=directory / f"crash-{route.rpartition('/')[2]}-{size}.png", full_page=True)
 
@@ -153,7 +154,8 @@ def test_the_cause_of_a_crash_and_its_rollout_outlast_the_pod(site: Site, tmp_pa
 
     site.host.run(SKIFF, "down", timeout=600)
     site.up("--extra-config=apiserver.history-log-excerpts=false")
+    eventually(lambda: "ContainerStopped" in [row.reason for row in site.rows("Deployment/web")], pause=2)
     print(*site.rows(), sep="\n")
-    assert crash.count in [row.count for row in site.rows("Deployment/web") if row.reason == crash.reason]
+    assert [row.count for row in site.rows("Deployment/web") if row.warning] == [crash.count]
     assert not [row for row in site.rows() if row.log or row.reason == "NotReady"]
     assert not files_with(site, "--wrokers")

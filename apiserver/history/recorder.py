@@ -208,7 +208,7 @@ class Recorder:
                 now = self._clock.now()
                 for key, entry in self._rollouts.observe(revision.peek(), None if is_replay else now):
                     if entry.end >= self._replay_since or not is_replay:
-                        self._tracker.add(key, entry, now)
+                        self._tracker.add(key, entry, now, is_urgent=False)  # the next start finds it again
 
         def on_change(change: WatchCacheEvent) -> None:
             if change.type == DELETED:

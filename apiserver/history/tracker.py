@@ -53,7 +53,7 @@ class Tracker:
     def add(self, key: str, entry: Entry, now: float, is_urgent: bool = True) -> None:
         """Records something that is over. Times that cannot be right, as from a node's wrong clock, are replaced.
 
-        A repetition is not urgent: it waits for the next regular write.
+        An entry that is not urgent, such as a repetition, waits for the next regular write.
         """
         if placed := self.place(entry):
             end = entry.end if now - RETENTION_SECONDS < entry.end <= now else now

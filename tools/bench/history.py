@@ -106,7 +106,7 @@ def measure(nodes: list[Node], seconds: float) -> dict[str, list[float]]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--minutes", type=float, default=20, help="less overstates the writes of the rollout")
+    parser.add_argument("--minutes", type=float, default=18)
     seconds = 60 * parser.parse_args().minutes
     if os.geteuid() != 0:
         parser.error("whole nodes need root")

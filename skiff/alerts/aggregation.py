@@ -17,9 +17,9 @@ from contracts.problem_reasons import AREAS
 from contracts.problems import PVC, SEVERITIES, NodeReport, ObjectReference, Problem, Severity, is_fresh
 from diagnostics.why.text import printable
 from skiff.backup.hook_errors import without_output
-from skiff.node.health.api import lost_node_hint
-from skiff.node.health.pool import HOW_TO_EXPAND
-from skiff.node.health.registry import NODE_SUBJECTS
+from skiff.health.api import lost_node_hint
+from skiff.health.pool import HOW_TO_EXPAND
+from skiff.health.registry import NODE_SUBJECTS
 from skiff.node.host.preflight import Finding
 
 T = TypeVar("T")

@@ -10,8 +10,8 @@ import msgspec
 from component_base.durability import write_private
 from contracts.problems import ProblemList
 from skiff.alerts.receivers import AlertSettings
+from skiff.health import isolation
 from skiff.node.config.settings import Layout
-from skiff.node.health import isolation
 
 DISK_SECONDS = 15.0
 

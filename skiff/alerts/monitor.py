@@ -32,8 +32,8 @@ from skiff.alerts import (
 from skiff.alerts.receivers import AlertSettings
 from skiff.backup.suspension import is_suspended
 from skiff.errors import CommandError
+from skiff.health.api_clients import shared_client
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health.api_clients import shared_client
 
 TAKEOVER_SECONDS = 1.75 * INTERVAL_SECONDS
 

@@ -13,7 +13,7 @@ from component_base.clock import Clock
 from contracts.problems import Problem
 from skiff.alerts import aggregation
 from skiff.errors import CommandError
-from skiff.node.health import isolation
+from skiff.health import isolation
 
 #: Yields the problems of a namespace, or of all for "".
 Check = Callable[[str], AsyncIterator[Problem]]

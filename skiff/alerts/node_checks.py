@@ -10,9 +10,9 @@ from component_base.clock import Clock
 from component_base.durability import atomic_write
 from contracts.problems import Disk, NodeReport, Problem
 from skiff.alerts import aggregation
+from skiff.health import isolation, registry, volume_usage
+from skiff.health.disks import space_of
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import isolation, registry, volume_usage
-from skiff.node.health.disks import space_of
 from skiff.node.host import idle_disks, storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.pki import certificates

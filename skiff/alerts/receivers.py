@@ -19,7 +19,7 @@ from component_base.lazy_httpx import httpx
 from diagnostics.why.text import printable, redact
 from skiff.alerts.messages import Message, shorten
 from skiff.errors import CommandError
-from skiff.node.health import isolation
+from skiff.health import isolation
 
 SECRET_NAME = "skiff-alerts"
 URLS_KEY = "urls"

@@ -19,12 +19,12 @@ from kubeclient.request_errors import SuppressRequestErrors
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import is_local_path_volume
 from skiff.alerts import receivers
-from skiff.backup import inventory
 from skiff.errors import CommandError
+from skiff.health.report import describe_error
 from skiff.node.addons.bootstrap_manifests import config_map
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health.report import describe_error
 from skiff.node.membership import node_versions
+from skiff.operations import inventory
 
 T = TypeVar("T")
 CALL_SECONDS = 30.0

@@ -19,12 +19,12 @@ import yaml
 from msgspec.structs import replace
 
 from component_base.durability import make_directories, write_private
-from skiff.backup import file_move_journal
-from skiff.backup.archive import CONFIG_FILE, DROP_INS, MANIFESTS, MAX_BYTES
-from skiff.backup.file_move_journal import Move
 from skiff.manifests import files as manifest_files
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host.file_permissions import untrusted_writer
+from skiff.operations import file_move_journal
+from skiff.operations.file_move_journal import Move
+from skiff.repository.archive import CONFIG_FILE, DROP_INS, MANIFESTS, MAX_BYTES
 
 #: The limits of one directory, which is held in memory.
 MAX_FILES, MAX_TOTAL_BYTES = 10_000, 64 << 20

@@ -17,10 +17,10 @@ from component_base import xattrs
 from component_base.durability import sync_filesystem
 from component_base.safe_paths import disk_usage, pinned_directory
 from contracts.backup_manifests import MAX_EXCLUDED_BYTES, MAX_EXCLUDED_PATHS, WHOLE_VOLUME
-from skiff.backup import file_move_journal
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
+from skiff.operations import file_move_journal
 
 #: Annotations of a PVC: "true", and directories separated by commas.
 EXCLUDE, EXCLUDE_PATHS = "backup.skiff.dev/exclude", "backup.skiff.dev/exclude-paths"

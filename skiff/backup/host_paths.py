@@ -19,11 +19,13 @@ from component_base.safe_paths import is_mount_point, pinned_directory
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath
-from skiff.backup import coverage, exclusions, file_destination, file_move_journal
-from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.backup import coverage, exclusions
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
+from skiff.operations import file_move_journal
+from skiff.repository import file_destination
+from skiff.restore.namespace.namespace_restore_plan import SavedObject
 
 _MOUNT_POINTS = "host-paths"
 

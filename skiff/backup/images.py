@@ -26,12 +26,13 @@ from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
 from cri_shim.images.layer_digests import DamagedBlobError, Layer, image_layers, matches_diff_id
-from skiff.backup import file_move_journal, pipes, read_limits
-from skiff.backup.catalog import IMAGES
-from skiff.backup.restic import Restic
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.sandbox import volume_access
+from skiff.operations import file_move_journal
+from skiff.repository import pipes, read_limits
+from skiff.repository.catalog import IMAGES
+from skiff.repository.restic import Restic
 
 _NAME = "io.containerd.image.name"
 #: A worker's layers can be forged to waste time. gzip cannot exceed this ratio, and zstd does so only with zeros.

@@ -17,25 +17,16 @@ from component_base.rpc import RpcError
 from component_base.suggested_commands import shell_command
 from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import (
-    catalog,
-    coverage,
-    datastore,
-    fair_share,
-    file_move_journal,
-    hooks,
-    host_paths,
-    images,
-    inventory,
-    worker_passwords,
-)
-from skiff.backup.archive import CONFIG_FILE, DROP_INS, MANIFESTS
-from skiff.backup.catalog import CLUSTER_FILE, IMAGES, RUN_TAG, VOLUME_TAG, NodeBackup, VolumeBackup
-from skiff.backup.restic import Restic
+from skiff.backup import coverage, datastore, hooks, host_paths, images
 from skiff.backup.volume_backup import VolumeUploader
 from skiff.errors import CommandError
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
+from skiff.operations import file_move_journal, inventory
+from skiff.repository import catalog, fair_share, worker_passwords
+from skiff.repository.archive import CONFIG_FILE, DROP_INS, MANIFESTS
+from skiff.repository.catalog import CLUSTER_FILE, IMAGES, RUN_TAG, VOLUME_TAG, NodeBackup, VolumeBackup
+from skiff.repository.restic import Restic
 
 #: Namespaces with up to this many volumes on a node are backed up in the order of their names.
 FEW_VOLUMES = 5

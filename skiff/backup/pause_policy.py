@@ -6,7 +6,8 @@ from apimachinery import Obj
 from component_base.durations import parse_duration
 from contracts import volume_groups
 from contracts.pod_pause import MAX_SECONDS
-from skiff.backup import hooks, inventory
+from skiff.backup import hooks
+from skiff.operations import inventory
 
 MAX_PAUSE, DEFAULT_MAX_PAUSE = "max-pause", "5s"
 ADVICE = f"See the pod annotations {hooks.PREFIX}{MAX_PAUSE} and {hooks.PRE} in docs/backup-consistency.md"

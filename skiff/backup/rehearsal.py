@@ -11,26 +11,20 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from contracts.backup_manifests import Manifest, ManifestVolume
 from cri_shim.images.image_load import DirectoryFiles
-from skiff.backup import (
-    copy_choice,
-    datastore,
-    file_move_journal,
-    images,
-    manifests,
-    repository_check,
-    restore,
-    schedules,
-    volume_data,
-)
-from skiff.backup.archive import STORE
-from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
-from skiff.backup.disk_reserve import DiskReserve, NoSpaceError
-from skiff.backup.repository import Backups, cluster_id_of, prune_lock
-from skiff.backup.restic import MAX_SECONDS, Restic
+from skiff.backup import datastore, images, schedule_status
 from skiff.backup.saved_files import SavedFiles
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
+from skiff.operations import file_move_journal
+from skiff.repository import manifests, recovery_choice, repository_check
+from skiff.repository.archive import STORE
+from skiff.repository.catalog import CLUSTER_FILE, IMAGES, NodeBackup
+from skiff.repository.disk_reserve import DiskReserve, NoSpaceError
+from skiff.repository.repository import Backups, cluster_id_of, prune_lock
+from skiff.repository.restic import MAX_SECONDS, Restic
+from skiff.restore.node import node_restore
+from skiff.volumes import volume_data
 
 WORKER_IMAGES_SECONDS = 7200.0
 
@@ -56,7 +50,7 @@ def verify(
         own = [
             backup for backup in backups.list() if backup.clusterId == cluster_id_of(layout) and not backup.namespace
         ]
-        manifest = backups.find(identifier) if identifier else copy_choice.choose_backup(own[-1:], "pass its ID")
+        manifest = backups.find(identifier) if identifier else recovery_choice.choose_backup(own[-1:], "pass its ID")
         report(f"backup {manifest.short_id}, from {timestamps.format(manifest.time)}")
         result = Verification(manifest, [*backups.problems, *backups.describe_missed(manifest.clusterId)])
         for node in manifest.nodes:
@@ -69,7 +63,7 @@ def verify(
                 restic = Restic(access, None, report, may_rebuild_index=False, reserve=DiskReserve())
                 # A worker can forge endless files, and this node's own backups wait for the lock.
                 restic.max_seconds = WORKER_IMAGES_SECONDS if node.worker else MAX_SECONDS
-                with schedules.backup_lock(layout, report):
+                with schedule_status.backup_lock(layout, report):
                     problems = rehearse(restic, part, parent.resolve() / volume_data.SCRATCH, report)
                 restic.max_seconds = MAX_SECONDS
                 for volume in (volume for volume in manifest.volumes if volume.node == node.name and volume.snapshot):
@@ -113,7 +107,7 @@ def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable
     if backup.has_datastore:
         with item(f"the datastore and keys of node {backup.node}"):
             restic.restore(backup.id, [CLUSTER_FILE], scratch)
-            unpacked = restore.unpack(scratch / CLUSTER_FILE, scratch / "backup")
+            unpacked = node_restore.unpack(scratch / CLUSTER_FILE, scratch / "backup")
             if (store := scratch / "backup" / STORE).exists():
                 datastore.build_data_directory(unpacked.config, store, scratch / "etcd")
     with item(f"the images of node {backup.node}"):

@@ -15,14 +15,14 @@ from typing import IO
 import msgspec
 from msgspec.structs import replace
 
-from skiff.backup import pipes, read_limits
 from skiff.backup.capture import scan
 from skiff.backup.capture.changes import FILES, PATHS
-from skiff.backup.catalog import VolumeBackup
-from skiff.backup.restic import Restic, ResticError
-from skiff.backup.restic_output import listed_name
-from skiff.backup.volume_data import describe_unreadable
 from skiff.errors import CommandError
+from skiff.repository import pipes, read_limits
+from skiff.repository.catalog import VolumeBackup
+from skiff.repository.restic import Restic, ResticError
+from skiff.repository.restic_output import listed_name
+from skiff.volumes.volume_data import describe_unreadable
 
 CHUNK_BYTES = 1 << 20
 #: A worker can forge a snapshot with any number of entries.

@@ -6,11 +6,12 @@ from msgspec.structs import replace
 
 from component_base.durations import format_duration
 from contracts.storage_operations import DEFAULT_INTERVAL_SECONDS, HostPath, ScheduleSpec
-from skiff.backup import host_paths, storage_variables
-from skiff.backup.credentials import StoredSchedule
-from skiff.backup.restic import RepositoryAccess
+from skiff.backup import host_paths
 from skiff.errors import CommandError
 from skiff.node.config.backup_schedule import DEFAULT_KEEP, ScheduleChange
+from skiff.repository import storage_variables
+from skiff.repository.credentials import StoredSchedule
+from skiff.repository.restic import RepositoryAccess
 
 #: The values of a new schedule.
 DEFAULTS = StoredSchedule(

@@ -6,11 +6,11 @@ from contextlib import suppress
 from contracts.incarnation import ID_KEY, SUSPENDED_KEY
 from kubeclient.kubeconfig import KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.backup import inventory
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership.cluster_identity import CONFIG_MAP
+from skiff.operations import inventory
 
 TIMEOUT_SECONDS = 20.0
 

@@ -13,11 +13,11 @@ from skiff.commands import minikube
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter
 from skiff.commands.token import call_api, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.lifecycle import addon_changes, startup
 from skiff.node import workflow
 from skiff.node.addons.class_addons import CLASS_ADDONS
 from skiff.node.config import settings
 from skiff.node.host import preflight
-from skiff.node.phases import addon_changes, startup
 from skiff.node.supervisor import launch
 
 _CHOICE = click.Choice(list(ADDONS))

@@ -28,9 +28,9 @@ from skiff.commands.conventions import STATE_DIR, fail
 from skiff.commands.health import OUTPUT
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.errors import CommandError
+from skiff.health.components import inactive_reason
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health.components import inactive_reason
 from skiff.node.supervisor import launch
 from skiff.pki import config_maps
 

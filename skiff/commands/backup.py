@@ -16,22 +16,9 @@ from component_base.safe_paths import disk_usage
 from contracts.backup_manifests import Manifest
 from contracts.incarnation import RESUME_COMMAND
 from contracts.storage_operations import BackupSpec
-from skiff.backup import (
-    archive,
-    attempts,
-    copy_choice,
-    datastore,
-    file_destination,
-    file_move_journal,
-    readers,
-    rehearsal,
-    retention,
-    suspension,
-    worker_passwords,
-)
-from skiff.backup.repository import Backups, cluster_id_of
-from skiff.backup.restic import read_password
-from skiff.backup.schedules import backup_lock
+from skiff.backup import attempts, cluster_backup, datastore, rehearsal, schedule, suspension
+from skiff.backup.schedule_status import backup_lock
+from skiff.backup.verification import Options
 from skiff.commands import backup_files, backup_password, backup_printing, history_spool
 from skiff.commands.backup_schedule import schedule_group
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
@@ -53,8 +40,18 @@ from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host.file_permissions import untrusted_writer
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
-from skiff.storage import backup_deletion, cluster, cluster_backup, schedule
-from skiff.storage.verification import Options
+from skiff.operations import cluster, file_move_journal
+from skiff.repository import (
+    archive,
+    backup_deletion,
+    file_destination,
+    readers,
+    recovery_choice,
+    retention,
+    worker_passwords,
+)
+from skiff.repository.repository import Backups, cluster_id_of
+from skiff.repository.restic import read_password
 
 
 class _BackupGroup(click.Group):
@@ -275,7 +272,7 @@ def write_scheduled_file(state_dir: Path) -> None:
 def _newest(backups: Backups, layout: Layout) -> Manifest:
     last = {manifest.clusterId: manifest for manifest in backups.list() if not manifest.namespace}
     own = last.get(node_state.load(layout).cluster_id)
-    return copy_choice.choose_backup([own] if own else list(last.values()), "pass an ID")
+    return recovery_choice.choose_backup([own] if own else list(last.values()), "pass an ID")
 
 
 def _write_file(layout: Layout, config: ClusterSettings, file: Path, report: Reporter) -> None:

@@ -4,10 +4,10 @@ import click
 
 from contracts.volumes import CLAIMS, VOLUMES
 from kinds.parts import ages
-from skiff.backup import coverage, exclusions, host_paths, manifests
+from skiff.backup import coverage, exclusions, host_paths, schedule
 from skiff.ctl.printing.columns import print_table
-from skiff.storage import repository_lease, schedule
-from skiff.storage.cluster import Cluster
+from skiff.operations.cluster import Cluster
+from skiff.repository import manifests, repository_lease
 
 
 async def print_backup_contents(cluster: Cluster) -> None:

@@ -14,9 +14,7 @@ from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
 from diagnostics.why.text import join
-from skiff.backup import exclusions, file_extraction, host_paths, manifests, saved_volumes
-from skiff.backup.catalog import Consistency
-from skiff.backup.restic import Restic
+from skiff.backup import exclusions, host_paths
 from skiff.backup.saved_files import SavedFile, SavedFiles, is_within
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.commands.repository_options import (
@@ -31,6 +29,10 @@ from skiff.commands.repository_options import (
 from skiff.ctl.printing.columns import print_table
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
+from skiff.repository import manifests, saved_volumes
+from skiff.repository.catalog import Consistency
+from skiff.repository.restic import Restic
+from skiff.restore.files import file_extraction
 
 _TYPE_LETTERS = {"file": "-", "dir": "d", "symlink": "l", "dev": "b", "chardev": "c", "fifo": "p"}
 

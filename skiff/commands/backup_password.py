@@ -9,16 +9,17 @@ import click
 from msgspec.structs import replace
 
 from component_base.clock import SystemClock
-from skiff.backup import credentials, worker_passwords
-from skiff.backup.restic import RepositoryAccess, read_password
+from skiff.backup import schedule
+from skiff.backup.password_change import PasswordChange
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.repository_options import REPOSITORY, SCHEDULE, exit_if_incomplete
 from skiff.commands.token import require_control_plane
 from skiff.node.config.backup_schedule import ScheduleChange
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.workflow import Reporter
-from skiff.storage import cluster, schedule
-from skiff.storage.password_change import PasswordChange
+from skiff.operations import cluster
+from skiff.repository import credentials, worker_passwords
+from skiff.repository.restic import RepositoryAccess, read_password
 
 _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
 

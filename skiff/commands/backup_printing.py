@@ -6,8 +6,9 @@ import click
 
 from apimachinery import timestamps
 from contracts.backup_manifests import Manifest
-from skiff.backup import exclusions, manifests
+from skiff.backup import exclusions
 from skiff.ctl.printing.columns import print_table
+from skiff.repository import manifests
 
 CLOCK_TOLERANCE_SECONDS = 300.0
 

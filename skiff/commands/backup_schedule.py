@@ -17,17 +17,8 @@ from component_base.clock import SystemClock
 from component_base.durations import format_duration
 from contracts.backup_manifests import Manifest
 from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS, BackupSpec
-from skiff.backup import (
-    attempts,
-    credentials,
-    file_destination,
-    host_paths,
-    retention,
-    schedule_changes,
-    storage_variables,
-)
-from skiff.backup.credentials import StoredSchedule
-from skiff.backup.restic import RepositoryAccess
+from skiff.backup import attempts, cluster_backup, host_paths, schedule, schedule_changes
+from skiff.backup.schedule_update import ScheduleUpdate
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail, single_option
 from skiff.commands.repository_options import REPOSITORY, exit_if_incomplete
 from skiff.commands.token import parse_duration_flag, require_control_plane
@@ -38,8 +29,10 @@ from skiff.node.config.backup_schedule import DEFAULT_KEEP, DEFAULT_SECONDS, Bac
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
-from skiff.storage import cluster, cluster_backup, schedule
-from skiff.storage.schedule_update import ScheduleUpdate
+from skiff.operations import cluster
+from skiff.repository import credentials, file_destination, retention, storage_variables
+from skiff.repository.credentials import StoredSchedule
+from skiff.repository.restic import RepositoryAccess
 
 _FILE = click.Path(dir_okay=False, exists=True)
 _KEEP = click.option("--keep", type=click.IntRange(1), help=f"Number of backups to keep. At first: {DEFAULT_KEEP}.")

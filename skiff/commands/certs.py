@@ -15,10 +15,10 @@ from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
+from skiff.lifecycle import startup
 from skiff.node import workflow
 from skiff.node.config import settings, user_kubeconfig
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.phases import startup
 from skiff.node.supervisor import launch
 from skiff.pki import ca_rotation, certificates, encryption, external_etcd, key_rotation_on_node, worker_certificates
 from skiff.pki.certificates import RENEW_DAYS

@@ -9,12 +9,12 @@ from click.core import ParameterSource
 
 from component_base.clock import SystemClock
 from component_base.logs import escape_control_chars
+from skiff.cluster_import import import_phases as phases
+from skiff.cluster_import.report import ImportReport, format_report
 from skiff.commands.addon_options import parse_addon_names
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.restore import confirm_or_exit
 from skiff.commands.up import up
-from skiff.migration import cluster_import as phases
-from skiff.migration.report import ImportReport, format_report
 from skiff.node import workflow
 from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.host import preflight

@@ -13,6 +13,7 @@ from component_base.suggested_commands import shell_command
 from kubelet.volumes import volume_copies
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
+from skiff.lifecycle import teardown
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import (
@@ -25,7 +26,6 @@ from skiff.node.host import (
     transient_unit,
 )
 from skiff.node.membership import etcd_members
-from skiff.node.phases import teardown
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 from skiff.node.supervisor import launch

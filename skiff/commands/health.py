@@ -18,10 +18,10 @@ from skiff.commands.findings import print_findings
 from skiff.commands.token import parse_duration_flag
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
+from skiff.health import registry
+from skiff.health.report import EXIT_CODES, HealthReport, not_checked
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
-from skiff.node.health import registry
-from skiff.node.health.report import EXIT_CODES, HealthReport, not_checked
 from skiff.node.host import preflight
 
 #: The subjects that `skiff status` also shows when they are fine.

@@ -7,10 +7,10 @@ import click
 
 from component_base.clock import SystemClock
 from skiff.commands.conventions import STATE_DIR, fail
+from skiff.lifecycle import startup
 from skiff.node import workflow
 from skiff.node.config.settings import Layout
 from skiff.node.host import preflight, systemd
-from skiff.node.phases import startup
 from skiff.node.supervisor import launch, unit_membership
 
 

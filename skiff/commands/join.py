@@ -11,7 +11,6 @@ import msgspec
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from contracts import addons
-from skiff.backup import volume_data
 from skiff.commands import up
 from skiff.commands.addon_options import STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
 from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, ConfigurableCommand
@@ -32,6 +31,8 @@ from skiff.commands.node_options import (
 )
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, WRITE_CONTEXT
 from skiff.errors import CommandError
+from skiff.lifecycle.join import JoinOptions, await_server, join_node
+from skiff.lifecycle.startup import StartContext
 from skiff.node import workflow
 from skiff.node.config import component_processes, profiles, reserved_memory, settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -39,11 +40,10 @@ from skiff.node.connectivity import checks, diagnosis
 from skiff.node.host import node_ip, preflight
 from skiff.node.membership import pod_network
 from skiff.node.membership.token_discovery import server_url
-from skiff.node.phases.join import JoinOptions, await_server, join_node
-from skiff.node.phases.startup import StartContext
 from skiff.pki import preset_tokens
 from skiff.pki.shared_keys import check_key
 from skiff.sized_volumes import pool_file
+from skiff.volumes import volume_data
 
 
 @click.command(cls=ConfigurableCommand)

@@ -11,7 +11,7 @@ from contracts.maintenance import DEFAULT_TIMEOUT_SECONDS, DELETE_COMMAND, SHOW_
 from skiff.commands.conventions import ProgressPrinter, fail
 from skiff.commands.token import require_control_plane
 from skiff.node.host import package_files, preflight
-from skiff.storage import cluster
+from skiff.operations import cluster
 
 DRY_RUN = click.option("--dry-run", is_flag=True, help="Only print the plan.")
 TIMEOUT = click.option(

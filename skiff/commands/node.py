@@ -12,7 +12,6 @@ from contracts.maintenance import MaintenanceSpec
 from contracts.volume_records import how_to_rescue
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup import inventory, pinned_workloads
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.maintenance import DRY_RUN, TIMEOUT, run_maintenance
 from skiff.commands.token import call_api, require_control_plane
@@ -21,9 +20,11 @@ from skiff.node import workflow
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.node.config.settings import DELETE_HINT
 from skiff.node.membership import etcd_members, node_versions, pod_network, quorum_recovery
+from skiff.operations import inventory
+from skiff.operations.cluster import is_ready, is_running
 from skiff.pki import config_maps, revocation
 from skiff.pki.forced_deletion import force_delete
-from skiff.storage.cluster import is_ready, is_running
+from skiff.restore.namespace import pinned_workloads
 
 #: How long controllers have to finalize a removed Node.
 FINALIZER_GRACE_SECONDS = 10.0

@@ -10,16 +10,17 @@ import click
 from click.core import ParameterSource
 
 from kubeclient.kubeconfig import KubeConfigError
-from skiff.backup import credentials
-from skiff.backup.readers import Registration
-from skiff.backup.repository import Backups
-from skiff.backup.restic import INCOMPLETE, RepositoryAccess
+from skiff.backup import schedule
 from skiff.commands.conventions import fail, single_option
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
-from skiff.storage import cluster, schedule, volume_backups
+from skiff.operations import cluster
+from skiff.repository import credentials, volume_backups
+from skiff.repository.readers import Registration
+from skiff.repository.repository import Backups
+from skiff.repository.restic import INCOMPLETE, RepositoryAccess
 
 REPOSITORY = click.option(
     "--repository",

@@ -10,10 +10,7 @@ import click
 
 from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
-from skiff.backup import restore_phases as phases
-from skiff.backup.repository import Backups, prune_lock
-from skiff.backup.restore_context import RestoreOptions
-from skiff.backup.schedules import backup_lock
+from skiff.backup.schedule_status import backup_lock
 from skiff.commands import history_spool
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail, single_option
 from skiff.commands.repository_options import (
@@ -34,7 +31,11 @@ from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.host import preflight
 from skiff.node.membership import cluster_identity
 from skiff.node.supervisor import launch
-from skiff.storage import claim_restore, host_directories
+from skiff.repository.repository import Backups, prune_lock
+from skiff.restore import restore_phases as phases
+from skiff.restore.files import host_directories
+from skiff.restore.pvc import claim_restore
+from skiff.restore.restore_context import RestoreOptions
 
 _NEEDS_REPOSITORY = (
     "--snapshot, --use, --node, --volumes-only and --overwrite-volumes need --repository; a file has no volumes. "

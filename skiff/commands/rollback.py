@@ -13,9 +13,7 @@ from component_base.clock import SystemClock
 from component_base.file_locks import file_lock
 from component_base.logs import escape_control_chars
 from contracts.backup_manifests import Manifest
-from skiff.backup import host_paths, namespace_restore, restore_source
-from skiff.backup.repository import Backups, cluster_id_of
-from skiff.backup.restore_context import RestoreContext, RestoreOptions
+from skiff.backup import host_paths
 from skiff.commands import history_spool
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
 from skiff.commands.repository_options import PASSWORD_FILE, REPOSITORY, SCHEDULE, exit_if_incomplete, require_backups
@@ -23,8 +21,13 @@ from skiff.commands.restore import TIMEOUT, RestorePrompts, confirm_or_exit
 from skiff.commands.token import require_control_plane
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
-from skiff.rollback.operation import Request, Rollback
-from skiff.storage import claim_restore, cluster
+from skiff.operations import cluster
+from skiff.repository.repository import Backups, cluster_id_of
+from skiff.restore import restore_source
+from skiff.restore.namespace import namespace_restore
+from skiff.restore.pvc import claim_restore
+from skiff.restore.restore_context import RestoreContext, RestoreOptions
+from skiff.restore.rollback.operation import Request, Rollback
 
 MAX_SUGGESTED = 5
 

@@ -14,7 +14,7 @@ from component_base.clock import SystemClock
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.commands.health import TIMEOUT, print_progress
 from skiff.node.config.settings import Layout
-from skiff.node.support_bundle import collection
+from skiff.support_bundle import collection
 
 
 @click.command("support-bundle")

@@ -19,8 +19,6 @@ from component_base.rpc import RpcError
 from component_base.suggested_commands import shell_command
 from cri_shim.entry import check_docker
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from skiff.backup import volume_data
-from skiff.backup.file_move_journal import check_finished
 from skiff.commands.addon_options import DISABLE, STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
 from skiff.commands.config_file import saved_settings
 from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, ConfigurableCommand
@@ -41,6 +39,7 @@ from skiff.commands.node_options import (
     read_token,
 )
 from skiff.errors import CommandError
+from skiff.lifecycle import preset_token, startup
 from skiff.maintenance import upgrade_checks
 from skiff.manifests.documents import unreadable_files
 from skiff.manifests.files import directory_of
@@ -58,10 +57,11 @@ from skiff.node.config.user_kubeconfig import CONTEXT
 from skiff.node.connectivity import diagnosis
 from skiff.node.host import cidr_conflicts, node_ip, preflight
 from skiff.node.membership import node_versions, pod_network
-from skiff.node.phases import preset_token, startup
 from skiff.node.supervisor import launch, status
+from skiff.operations.file_move_journal import check_finished
 from skiff.pki import encryption, external_etcd, preset_tokens
 from skiff.pki.bootstrap_tokens import parse_ttl
+from skiff.volumes import volume_data
 
 #: Seconds for --history.
 MIN_HISTORY_SECONDS, MAX_HISTORY_SECONDS = 60, 86_400

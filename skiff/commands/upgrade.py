@@ -12,14 +12,14 @@ from component_base.durability import write_private
 from contracts.maintenance import DEFAULT_TIMEOUT_SECONDS, MaintenanceSpec
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.maintenance import DRY_RUN, TIMEOUT, run_maintenance
+from skiff.lifecycle import post_start, startup
+from skiff.lifecycle.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.maintenance import upgrade_checks
 from skiff.node import workflow
 from skiff.node.config import component_processes, protections, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import installed_versions, preflight, storage_checks, systemd
 from skiff.node.membership import cluster_identity, node_versions
-from skiff.node.phases import post_start, startup
-from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.supervisor import launch, unit_membership
 
 

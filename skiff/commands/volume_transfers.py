@@ -15,7 +15,6 @@ from contracts import volume_records
 from contracts.storage_operations import TransferSpec, TransferVolume
 from contracts.volume_records import LIVE, Copy, Replica
 from kinds.parts import ages
-from skiff.backup.repository import Backups
 from skiff.commands.backup_contents import print_backup_contents
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
 from skiff.commands.node_options import parse_seconds
@@ -32,10 +31,11 @@ from skiff.commands.restore import confirm_or_exit
 from skiff.commands.token import require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
-from skiff.storage import node_loss, repair, transfer, volume_pods
-from skiff.storage.agent.volumes import Inventory, NodeVolumes
-from skiff.storage.cluster import Cluster, Volume, describe_claims, is_ready, run
-from skiff.storage.placement import controller_of
+from skiff.operations.cluster import Cluster, Volume, describe_claims, is_ready, run
+from skiff.repository.repository import Backups
+from skiff.volumes import node_loss, repair, transfer, volume_pods
+from skiff.volumes.agent.volumes import Inventory, NodeVolumes
+from skiff.volumes.placement import controller_of
 
 T = TypeVar("T")
 CLAIM = click.argument("claim", metavar="NAMESPACE/PVC")

@@ -31,8 +31,7 @@ from kubelet.volumes.local_path_store import (
     volume_source,
 )
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup import file_move_journal, inventory, volume_data
-from skiff.backup.schedules import backup_lock
+from skiff.backup.schedule_status import backup_lock
 from skiff.commands import history_spool, volume_transfers
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
 from skiff.commands.groups import SectionedGroup
@@ -40,14 +39,16 @@ from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.yaml_json import to_yaml
 from skiff.errors import CommandError
+from skiff.lifecycle import startup, teardown
 from skiff.node import restrictions, workflow
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
-from skiff.node.phases import startup, teardown
 from skiff.node.supervisor import launch
+from skiff.operations import file_move_journal, inventory
 from skiff.sized_volumes import pool_file
 from skiff.sized_volumes.pool import Pool, capacity_of, reserved_bytes
+from skiff.volumes import volume_data
 
 LIST_TIMEOUT_SECONDS = 10.0
 

@@ -18,7 +18,7 @@ from skiff.container_cluster import contexts
 from skiff.ctl.session import GlobalFlags, load_merged_kubeconfig
 from skiff.errors import CommandError
 from skiff.node.host.local_node import is_this_host
-from skiff.rootless import init, lifecycle, namespaces, prerequisites
+from skiff.rootless import lifecycle, namespaces, node_mounts, prerequisites
 from skiff.rootless.directory import NodeDirectory, compose_node, from_kubeconfig
 
 POLL_SECONDS = 0.1
@@ -135,7 +135,7 @@ def check(project: Project, target: Target, nodes: list[Obj]) -> None:
         source = mount["source"]
         if not is_only_node:
             project.errors.append(f"services.{name}.volumes: binding {source} needs this host to be the only node")
-        elif target.rootless and not init.is_host_path_visible(Path(source).resolve()):
+        elif target.rootless and not node_mounts.is_host_path_visible(Path(source).resolve()):
             project.errors.append(f"services.{name}.volumes: a rootless node does not see the host's {source}")
         elif not os.path.exists(source) and ("bind" not in mount or mount["bind"].get("create_host_path") is False):
             project.errors.append(f"services.{name}.volumes: {source} does not exist")

@@ -6,15 +6,15 @@ from typing import TypeVar
 
 from apimachinery import Obj
 from contracts.volumes import VOLUMES
+from skiff.health import api, datastore
+from skiff.maintenance.agent_service import MaintenanceGrant, NodeMaintenance, Verb
+from skiff.maintenance.maintenance_job import Job
 from skiff.maintenance.snapshot import Snapshot
 from skiff.node.config import settings
-from skiff.node.health import api, datastore
 from skiff.node.host.preflight import Finding
+from skiff.operations.agent_client import Agent
+from skiff.operations.cluster import Cluster, is_ready
 from skiff.pki import rotation_record
-from skiff.storage.agent.maintenance import MaintenanceGrant, NodeMaintenance, Verb
-from skiff.storage.agent.maintenance_job import Job
-from skiff.storage.agent_client import Agent
-from skiff.storage.cluster import Cluster, is_ready
 
 #: No kubelet may set it.
 ROLE_LABEL = "node-role.kubernetes.io/control-plane"

@@ -7,11 +7,11 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from contracts.maintenance import MaintenanceSpec
+from skiff.maintenance.agent_service import HostFacts
+from skiff.maintenance.maintenance_job import Job
 from skiff.maintenance.snapshot import Snapshot, is_serving, is_terminating, key_of, uid_of
 from skiff.node.host.package_files import Package
-from skiff.storage.agent.connection import printable
-from skiff.storage.agent.maintenance import HostFacts
-from skiff.storage.agent.maintenance_job import Job
+from skiff.operations.agent_connection import printable
 
 #: What a node needs for its records, logs and the datastore, in addition to a package.
 MIN_FREE_BYTES = 200_000_000

@@ -13,9 +13,9 @@ from apimachinery.selectors import from_label_selector
 from kinds.podspec.node_matching import NodeSelector, node_matches
 from kubeclient.drain import drain_guards, is_finished, is_mirror_pod
 from scheduler.entry import rejection_on_node
-from skiff.backup.inventory import pod_pvc_keys
-from skiff.storage.cluster import is_ready
-from skiff.storage.placement import controller_of
+from skiff.operations.cluster import is_ready
+from skiff.operations.inventory import pod_pvc_keys
+from skiff.volumes.placement import controller_of
 
 
 def uid_of(obj: Obj) -> str:

@@ -15,12 +15,12 @@ from apimachinery import Obj
 from component_base.suggested_commands import shell_command
 from contracts.maintenance import MaintenanceSpec, cordoned_by
 from skiff import readiness
+from skiff.maintenance.agent_service import JobReport
+from skiff.maintenance.maintenance_job import JobState
 from skiff.maintenance.plan import OVERRIDE
 from skiff.maintenance.snapshot import Snapshot, container_ids, is_lost, is_serving, is_terminating, key_of, uid_of
-from skiff.storage.agent.connection import printable
-from skiff.storage.agent.maintenance import JobReport
-from skiff.storage.agent.maintenance_job import JobState
-from skiff.storage.cluster import is_ready
+from skiff.operations.agent_connection import printable
+from skiff.operations.cluster import is_ready
 
 MAX_NAMED_PODS = 5
 

@@ -21,17 +21,17 @@ from contracts.maintenance import ClusterMaintenance, MaintenanceSpec
 from contracts.storage_operations import Phase
 from skiff.backup import datastore
 from skiff.errors import CommandError
-from skiff.maintenance import cluster_access, coordinator, upgrade_checks
+from skiff.maintenance import cluster_access, execution, upgrade_checks
+from skiff.maintenance.agent_service import HostFacts, NodeMaintenance
 from skiff.maintenance.plan import ControlPlane, Plan, make_plan
 from skiff.maintenance.steps import MaintenanceCheckpoint
 from skiff.node.config import oldest_version, settings
 from skiff.node.host.package_files import Package
 from skiff.node.membership import node_versions
-from skiff.storage.agent.connection import printable
-from skiff.storage.agent.maintenance import HostFacts, NodeMaintenance
-from skiff.storage.agent_client import AgentError, UnknownMethodError
-from skiff.storage.cluster import Cluster, is_ready
-from skiff.storage.operation import FAILURES, ClaimedOperation, describe_failure
+from skiff.operations.agent_client import AgentError, UnknownMethodError
+from skiff.operations.agent_connection import printable
+from skiff.operations.claimed_operation import FAILURES, ClaimedOperation, describe_failure
+from skiff.operations.cluster import Cluster, is_ready
 
 UPLOAD_BYTES = 1 << 20
 KEPT_BACKUPS = 3
@@ -89,11 +89,11 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
         await operation.supervise(_prepare(operation, plan, files))
     except FAILURES as error:
         message = f"{describe_failure(error)}; no node was changed"
-        await coordinator.finish(operation, plan.spec.nodes, Phase.FAILED, message)
+        await execution.finish(operation, plan.spec.nodes, Phase.FAILED, message)
         await _delete(cluster, operation.object)  # its user is told, so it needs no alert
         raise CommandError(message) from error
     first = MaintenanceCheckpoint(uid=operation.object.metadata.uid, spec=plan.spec, since=cluster.clock.now())
-    await coordinator.save_checkpoint(operation, first)
+    await execution.save_checkpoint(operation, first)
     await operation.release()
     return operation.object
 
@@ -103,7 +103,7 @@ async def _delete(cluster: Cluster, operation: ClusterMaintenance) -> None:
         await cluster.client.delete(operation.path, {"preconditions": {"uid": operation.metadata.uid}})
 
 
-async def _prepare(operation: coordinator.Maintenance, plan: Plan, files: Mapping[Package, Path]) -> None:
+async def _prepare(operation: execution.Maintenance, plan: Plan, files: Mapping[Package, Path]) -> None:
     cluster, uid = operation.cluster, operation.object.metadata.uid
     nodes = await cluster.nodes()
     for name, job in plan.jobs.items():

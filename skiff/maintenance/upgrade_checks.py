@@ -16,16 +16,16 @@ from diagnostics.client import resource_path
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
+from skiff.backup import schedule
 from skiff.compose.documents import PROJECT_LABEL, SERVICE_LABEL, WORKLOADS
 from skiff.compose.objects import is_running, name_of
 from skiff.compose.storage import IMAGE_VOLUMES_ANNOTATION
 from skiff.errors import CommandError
+from skiff.health.report import describe_error
 from skiff.node.config import oldest_version
 from skiff.node.config.oldest_version import COMMIT
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health.report import describe_error
 from skiff.node.membership import node_versions
-from skiff.storage import schedule
 
 API_TIMEOUT_SECONDS = 30.0
 

@@ -22,7 +22,7 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from skiff.errors import CommandError
 from skiff.node.config import user_kubeconfig
 from skiff.node.config.settings import ComponentPorts, Layout
-from skiff.rootless import cgroups, init, namespaces, prerequisites
+from skiff.rootless import cgroups, namespaces, node_mounts, prerequisites
 from skiff.rootless.directory import NodeDirectory, NodeRecord, PublishedPort, temporary_nodes, user_cache
 
 Reporter = Callable[[str], None]
@@ -113,8 +113,8 @@ def _rootlesskit_command(node: NodeDirectory, up_flags: Sequence[str]) -> list[s
         *("--net=slirp4netns", "--slirp4netns-seccomp=auto", "--disable-host-loopback", "--port-driver=builtin"),
         *("--pidns", "--cgroupns", "--utsns", "--ipcns", "--propagation=rslave"),
         *(["--evacuate-cgroup2=components"] if cgroups.is_v2() else []),
-        *(f"--copy-up={directory}" for directory in init.COPIED_UP),
-        *subprocesses.python_command("skiff.rootless.init", *directories),
+        *(f"--copy-up={directory}" for directory in node_mounts.COPIED_UP),
+        *subprocesses.python_command("skiff.rootless.node_mounts", *directories),
         *(f"--node-name={NODE_NAME}", "--no-kubeconfig", "--pod-mtu=1500", *up_flags),
     ]
 

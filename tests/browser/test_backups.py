@@ -11,7 +11,7 @@ from contracts.storage_operations import BACKUPS, SCHEDULES, TRANSFERS, ClusterB
 from contracts.volume_records import VolumeRecord
 from contracts.volume_restores import RESTORES
 from tests.browser.conftest import TIMEOUT_MS, Shop, log_in, log_in_as_admin
-from tests.unit.skiff.node.test_backup_coverage import volume
+from tests.unit.skiff.health.test_backup_coverage import volume
 
 expect.set_options(timeout=TIMEOUT_MS)
 CLAIMS, VOLUMES = "/api/v1/namespaces/shop/persistentvolumeclaims", "/api/v1/persistentvolumes"

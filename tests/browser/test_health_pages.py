@@ -17,7 +17,7 @@ from skiff.alerts.aggregation import from_findings, new_problem
 from skiff.node.host.preflight import Finding
 from tests.browser.conftest import TIMEOUT_MS, Shop, log_in, log_in_as_admin
 from tests.unit.diagnostics.test_problems import tls_data
-from tests.unit.skiff.node.test_backup_coverage import SPEC, volume
+from tests.unit.skiff.health.test_backup_coverage import SPEC, volume
 
 expect.set_options(timeout=TIMEOUT_MS)
 CORE = "/api/v1/namespaces/shop"

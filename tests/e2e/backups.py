@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from skiff.backup import worker_passwords
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.repository import worker_passwords
 from tests.e2e.cluster import eventually
 from tests.e2e.databases import TOOLS
 from tests.e2e.nodes import skiff

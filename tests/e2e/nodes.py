@@ -14,7 +14,7 @@ from typing import Any
 
 from apimachinery import Obj
 from skiff.node.config.settings import DEFAULT_STATE
-from skiff.storage.cluster import Volume
+from skiff.operations.cluster import Volume
 from tests.e2e.cluster import kubectls
 from tests.support.hosts.host import COMMAND_TIMEOUT, SKIFF, Host
 from tests.support.hosts.network import Lan, state_directories

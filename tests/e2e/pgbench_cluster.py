@@ -13,7 +13,7 @@ from pathlib import Path
 
 from apimachinery import Obj
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from skiff.storage.cluster import Volume
+from skiff.operations.cluster import Volume
 from tests.e2e.applications import shell
 from tests.e2e.databases import ENVIRONMENT, POSTGRES_CHECK, TOOL_PATHS, TOOLS
 from tests.e2e.nodes import get, join, kubectl, skiff, up, volume_of

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from skiff.backup import worker_passwords
+from skiff.repository import worker_passwords
 from tests.e2e.applications import shell
 from tests.e2e.backups import restore_volume, start_s3
 from tests.e2e.databases import POSTGRES_CHECK, SQLITE, TOOLS, deploy_script, run_on_postgres_volume, sqlite_damage

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from skiff.backup import credentials, worker_passwords
 from skiff.node.config.settings import Layout
+from skiff.repository import credentials, worker_passwords
 from tests.e2e.applications import deploy_movable, shell
 from tests.e2e.backups import start_s3
 from tests.e2e.nodes import get, join, kubectl, skiff, up

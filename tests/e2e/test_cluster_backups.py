@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from skiff.backup import credentials
 from skiff.node.config.settings import Layout
+from skiff.repository import credentials
 from tests.e2e.applications import deploy_movable, shell
 from tests.e2e.backups import PASSWORD, listed_backups, prepare_repository, repository_flags
 from tests.e2e.nodes import join, kubectl, skiff, up, volume_of

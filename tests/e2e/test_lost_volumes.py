@@ -5,7 +5,7 @@ import yaml
 
 from contracts.sized_volumes import PoolReport
 from skiff.node.config.settings import Layout
-from skiff.storage.cluster import Volume
+from skiff.operations.cluster import Volume
 from tests.e2e.applications import APPLICATION, shell
 from tests.e2e.backups import repository_flags, write_password
 from tests.e2e.nodes import get, join, kubectl, skiff, up

@@ -16,9 +16,9 @@ from contracts.maintenance import NAME, ClusterMaintenance, MaintenanceSpec
 from contracts.storage_operations import manifest
 from contracts.volume_drain import REQUEST_ANNOTATION
 from contracts.volume_records import REPLICATE, REPLICATION_INTERVAL
-from skiff.maintenance.coordinator import UNSIGNED
+from skiff.maintenance.execution import UNSIGNED
 from skiff.node.config.settings import Layout
-from skiff.storage.cluster import Volume
+from skiff.operations.cluster import Volume
 from tests.e2e.cluster import kubectls
 from tests.e2e.maintenance_site import MaintainedCluster
 from tests.e2e.nodes import join, kubectl, skiff, up

@@ -1,6 +1,6 @@
 """Creates repositories and changes their password with the real restic, which also judges the keys.
 
-The cluster's API is in memory. tests/unit/skiff/storage/test_password_change.py has the interruptions.
+The cluster's API is in memory. tests/unit/skiff/backup/test_password_change.py has the interruptions.
 """
 
 import json
@@ -15,14 +15,14 @@ import pytest
 
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
-from skiff.backup import worker_passwords
+from skiff.backup import node_parts
+from skiff.backup.agent_service import NodeBackups
 from skiff.backup.capture import scan
-from skiff.backup.restic import RepositoryAccess, Restic
-from skiff.backup.restic_keys import KeyCommands
 from skiff.node.sandbox import volume_access
-from skiff.storage import key_files, node_parts, repository_keys
-from skiff.storage.agent.backups import NodeBackups
-from skiff.storage.relay import backends
+from skiff.repository import key_files, repository_keys, worker_passwords
+from skiff.repository.relay import backends
+from skiff.repository.restic import RepositoryAccess, Restic
+from skiff.repository.restic_keys import KeyCommands
 from tests.support.restic_repository import create_repository
 from tests.unit.skiff.backup.fakes import persistent_volume
 from tests.unit.skiff.backup.local_cluster import LocalCluster

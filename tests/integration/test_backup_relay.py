@@ -18,13 +18,12 @@ import httpx
 import pytest
 
 from apimachinery import timestamps
-from skiff.backup.restic import RepositoryAccess, Restic, ResticError
-from skiff.storage.agent import relay_server
-from skiff.storage.protocol import StorageRequest
-from skiff.storage.relay import backends, rclone_remotes
-from skiff.storage.relay.gateway import Gateway, open_gateway
-from skiff.storage.relay.restic_format import RepositoryKey
-from skiff.storage.relay.session import relay
+from skiff.operations.protocol import StorageRequest
+from skiff.repository.relay import backends, rclone_remotes, relay_server
+from skiff.repository.relay.gateway import Gateway, open_gateway
+from skiff.repository.relay.restic_format import RepositoryKey
+from skiff.repository.relay.session import relay
+from skiff.repository.restic import RepositoryAccess, Restic, ResticError
 from tests.support.restic_repository import create_repository
 
 PASSWORD, TAG = "secret", "skiff-run=1"
@@ -320,7 +319,7 @@ def test_a_long_listing_is_awaited_if_the_storage_responds(storage: Path, monkey
 def test_a_tenants_file_names_do_not_count_towards_the_nodes_limit(
     storage: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.storage.relay.gateway.MAX_TOTAL_SNAPSHOT_BYTES", 4000)
+    monkeypatch.setattr("skiff.repository.relay.gateway.MAX_TOTAL_SNAPSHOT_BYTES", 4000)
     source = tmp_path / "source"
     names = ["$HOME", "${HOME}$$", "two\nlines", "return\r", " space ", "wide\u3000", "\\ ", "[ä]*\udcff"]
     excluded = [f"volume/{name}" for name in (*names, *(f"{number:0200}" for number in range(30)))]

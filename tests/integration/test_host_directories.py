@@ -14,8 +14,8 @@ import pytest
 from apimachinery import Obj
 from component_base import privileges
 from component_base.durability import write_private
-from skiff.backup.archive import BackupSummary
 from skiff.node.host import mounts
+from skiff.repository.archive import BackupSummary
 from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
 
@@ -32,8 +32,8 @@ def node(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPat
     if not privileges.can_mount():
         pytest.skip("needs root")
     node = FakeNode(tmp_path_factory.mktemp("node"), monkeypatch)
-    monkeypatch.setattr("skiff.storage.host_directories.Restic", lambda *_, **__: node.restic)
-    monkeypatch.setattr("skiff.backup.host_path_restore.sync_filesystem", lambda _: None)
+    monkeypatch.setattr("skiff.restore.files.host_directories.Restic", lambda *_, **__: node.restic)
+    monkeypatch.setattr("skiff.restore.files.host_path_restore.sync_filesystem", lambda _: None)
     node.skiff(f"backup schedule set --include-path={app}")
     return node
 
@@ -146,13 +146,13 @@ def test_empty_directories_do_not_pass_for_its_files(node: FakeNode, app: Path) 
 
 def test_an_interrupted_restore_still_names_it(node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     plan = Mock(config=node.config, messages=[], backup=Mock(summary=BackupSummary(cluster_id="ours")))
-    monkeypatch.setattr("skiff.backup.restore.prepare", lambda *_: plan)
-    monkeypatch.setattr("skiff.backup.restore.plan_file_moves", lambda *_: [])
-    monkeypatch.setattr("skiff.node.phases.teardown.stop_node", lambda *_: None)
+    monkeypatch.setattr("skiff.restore.node.node_restore.prepare", lambda *_: plan)
+    monkeypatch.setattr("skiff.restore.node.node_restore.plan_file_moves", lambda *_: [])
+    monkeypatch.setattr("skiff.lifecycle.teardown.stop_node", lambda *_: None)
     shutil.rmtree(app)
     restore = f"restore --snapshot={node.backups[0].id} --overwrite-volumes --yes"
     with monkeypatch.context() as patch:
-        patch.setattr("skiff.backup.file_move_journal.move", Mock(side_effect=OSError("power loss")))
+        patch.setattr("skiff.operations.file_move_journal.move", Mock(side_effect=OSError("power loss")))
         node.skiff(restore, 1)
     assert f"--host-path=a:{app}" in node.skiff(restore, 3)
 

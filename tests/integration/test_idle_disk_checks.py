@@ -11,8 +11,8 @@ from component_base import disk_activity
 from component_base.disk_activity import DAY_SECONDS, SETTLE_SECONDS, PollGate
 from component_base.durability import sync_filesystem
 from component_base.safe_paths import disk_usage
+from skiff.health import cluster_storage, disks, local, volume_usage
 from skiff.node.config import settings
-from skiff.node.health import cluster_storage, disks, local, volume_usage
 from skiff.node.host import idle_disks, storage_checks
 from tests.support.hosts.block_io import BlockIo, block_io, drop_cached_blocks
 from tests.support.manual_clock import ManualClock

@@ -16,11 +16,12 @@ from apimachinery import Obj
 from apiserver.encryption.offline import OfflineCodec
 from etcd_raft.entry import write_snapshot
 from skiff.__main__ import root
-from skiff.backup import etcd_snapshot, file_move_journal
+from skiff.cluster_import import import_phases
 from skiff.errors import CommandError
-from skiff.migration import cluster_import
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import Layout
+from skiff.operations import file_move_journal
+from skiff.restore.node import etcd_snapshot
 from tests.support.waiting import eventually
 from tools.compare.stored import RECORDING
 
@@ -48,7 +49,7 @@ def converted_resources() -> dict[str, Obj]:
 
 
 @pytest.fixture
-def context(tmp_path: Path) -> Iterator[cluster_import.ImportContext]:
+def context(tmp_path: Path) -> Iterator[import_phases.ImportContext]:
     records = map(json.loads, RECORDING.read_text().splitlines())
     values = {record["key"].encode(): base64.b64decode(record["value"]) for record in records}
     extra = converted_resources() | {"namespaces/kube-system": {"apiVersion": "v1", "kind": "Namespace"}}
@@ -57,7 +58,7 @@ def context(tmp_path: Path) -> Iterator[cluster_import.ImportContext]:
         values[f"/registry/{key}".encode()] = json.dumps({**body, "metadata": metadata}).encode()
     write_snapshot(tmp_path / "snapshot.db", values)
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:  # a state directory must have a short path
-        yield cluster_import.ImportContext(
+        yield import_phases.ImportContext(
             file=tmp_path / "snapshot.db",
             layout=Layout.of(Path(directory, "state")),
             encryption_config=None,
@@ -69,7 +70,7 @@ def context(tmp_path: Path) -> Iterator[cluster_import.ImportContext]:
 
 @pytest.mark.slow
 def test_an_import_survives_an_interrupted_move_and_is_never_overwritten(
-    context: cluster_import.ImportContext, monkeypatch: pytest.MonkeyPatch
+    context: import_phases.ImportContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     layout = context.layout
     move = file_move_journal.move
@@ -81,24 +82,24 @@ def test_an_import_survives_an_interrupted_move_and_is_never_overwritten(
 
     monkeypatch.setattr(file_move_journal, "move", fail_at_settings)
     with pytest.raises(KeyboardInterrupt):
-        cluster_import.run(context)
+        import_phases.run(context)
     monkeypatch.undo()
     with pytest.raises(CommandError, match="run `skiff import` to complete"):
         file_move_journal.check_finished(layout)
-    assert cluster_import.complete_interrupted(layout, print) == str(context.file)
+    assert import_phases.complete_interrupted(layout, print) == str(context.file)
     assert settings.require(layout).import_pending
     assert node_state.has_datastore(layout)
     assert not context.summary.unreadable
     assert {"Widget.example.com compare/first", "Part.a.io v1", "Part.a.io v2"} <= set(context.summary.imported)
     with pytest.raises(CommandError, match=r"never overwrites.*--dry-run.*skiff delete"):
-        cluster_import.run(context)
+        import_phases.run(context)
     node_state.update(layout, cluster_id="namespaces/kube-system")
     with pytest.raises(CommandError, match="`skiff import` creates"):
         etcd_snapshot.as_backup(context.file, layout, context.file.parent)
 
 
 @pytest.mark.long
-def test_a_lost_field_fails_the_import(context: cluster_import.ImportContext, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lost_field_fails_the_import(context: import_phases.ImportContext, monkeypatch: pytest.MonkeyPatch) -> None:
     encode = OfflineCodec.encode
 
     def lose_size(codec: OfflineCodec, key: bytes, obj: dict[str, Any]) -> bytes:
@@ -106,13 +107,13 @@ def test_a_lost_field_fails_the_import(context: cluster_import.ImportContext, mo
 
     monkeypatch.setattr(OfflineCodec, "encode", lose_size)
     with pytest.raises(CommandError, match=r"Part\.a\.io v1 differs in \.size"):
-        cluster_import.run(context)
+        import_phases.run(context)
     assert not context.layout.state.exists()
 
 
 @pytest.mark.long
 @pytest.mark.root
-def test_a_killed_import_leaves_no_cluster_and_can_be_repeated(context: cluster_import.ImportContext) -> None:
+def test_a_killed_import_leaves_no_cluster_and_can_be_repeated(context: import_phases.ImportContext) -> None:
     layout = context.layout
     command = [sys.executable, "-m", "skiff", "import", str(context.file), "--yes", f"--state-dir={layout.state}"]
     for stop in (subprocess.Popen.terminate, subprocess.Popen.kill):
@@ -128,7 +129,7 @@ def test_a_killed_import_leaves_no_cluster_and_can_be_repeated(context: cluster_
 
 
 @pytest.mark.parametrize(("value", "shown"), [("flannel", "cni"), ("", "''")])
-def test_disable_overrides_the_detected_addons(context: cluster_import.ImportContext, value: str, shown: str) -> None:
+def test_disable_overrides_the_detected_addons(context: import_phases.ImportContext, value: str, shown: str) -> None:
     flags = "--dry-run", "--node-name=server", f"--state-dir={context.layout.state}", f"--disable={value}"
     result = CliRunner().invoke(root, ["import", str(context.file), *flags])
     assert f"--disable={shown}  (from the command line)" in result.output

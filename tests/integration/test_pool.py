@@ -17,16 +17,16 @@ from component_base.clock import SystemClock
 from contracts.sized_volumes import MIB, MIN_CAPACITY
 from kubelet.volumes.local_path_store import DELETED, DIVERGED, IMPORTED, REPLACED, ClaimRecord
 from kubelet.volumes.volume_copies import VolumeCopies
-from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.volume_backup import VolumeUploader
 from skiff.errors import CommandError
+from skiff.health import pool as health
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import pool as health
 from skiff.node.host import storage_checks
+from skiff.repository.repository_keys import read_or_create
+from skiff.repository.restic import RepositoryAccess, Restic
 from skiff.sized_volumes import loop_devices, pool_file, provisioning, xfs
 from skiff.sized_volumes.pool import Pool, PoolFullError, reserved_bytes
-from skiff.storage.repository_keys import read_or_create
 from tests.support.file_trees import describe
 from tests.support.waiting import eventually
 

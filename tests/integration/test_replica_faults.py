@@ -19,9 +19,9 @@ import pytest
 from component_base.durability import sync_filesystem
 from contracts.volume_records import VolumeRecord
 from skiff.errors import CommandError
-from skiff.storage import node_loss
-from skiff.storage.agent.volumes import NodeVolumes, Session
-from skiff.storage.protocol import METHODS
+from skiff.operations.protocol import METHODS
+from skiff.volumes import node_loss
+from skiff.volumes.agent.volumes import NodeVolumes, Session
 from tests.support.file_operations import ACL, overwrite
 from tests.support.local_transfers import SETTLE_SECONDS, LocalTransfers
 from tests.support.loop_disks import LoopDisk

@@ -16,10 +16,10 @@ from kubelet.volumes.replica_journal import Journal
 from kubelet.volumes.tree_updates import Metadata
 from skiff.backup.capture.scan import CaptureError
 from skiff.errors import CommandError
-from skiff.storage.agent import delta_receiver, outgoing_delta
-from skiff.storage.agent.blocks import KEY_BYTES, MIN_BLOCK_BYTES, Hasher
-from skiff.storage.agent.delta_messages import Batch, Item
-from skiff.storage.agent.pending_update import PendingUpdate
+from skiff.volumes.agent import delta_receiver, outgoing_delta
+from skiff.volumes.agent.blocks import KEY_BYTES, MIN_BLOCK_BYTES, Hasher
+from skiff.volumes.agent.delta_messages import Batch, Item
+from skiff.volumes.agent.pending_update import PendingUpdate
 from tests.support.file_operations import overwrite
 from tests.support.local_transfers import LocalTransfers
 from tests.support.loop_disks import LoopDisk

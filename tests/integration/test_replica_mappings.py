@@ -44,7 +44,7 @@ async def test_a_mapping_that_is_writable_only_during_writes(site: LocalTransfer
             call_libc("mprotect", *pages, mmap.PROT_READ)
 
         with pytest.MonkeyPatch.context() as patch:  # both nodes share a filesystem, and a sync would clean the page
-            for module in ("skiff.storage.agent.receiver", "skiff.storage.agent.delta_receiver"):
+            for module in ("skiff.volumes.agent.receiver", "skiff.volumes.agent.delta_receiver"):
                 patch.setattr(f"{module}.sync_filesystem", lambda _: None)
             write(1)
             await site.replicate_idle()

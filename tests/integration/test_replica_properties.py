@@ -13,9 +13,9 @@ import pytest
 from component_base import fanotify
 from skiff.backup.capture import changes, pause, scan, tracker
 from skiff.backup.capture.changes import FILES, SpaceBudget, StagedChanges
-from skiff.storage import copying
-from skiff.storage.agent import outgoing_delta
-from skiff.storage.agent.delta_sender import DeltaSender
+from skiff.volumes import copying
+from skiff.volumes.agent import outgoing_delta
+from skiff.volumes.agent.delta_sender import DeltaSender
 from tests.support.file_operations import RandomApplication, overwrite
 from tests.support.local_transfers import SETTLE_SECONDS, LocalTransfers
 from tests.support.loop_disks import LoopDisk

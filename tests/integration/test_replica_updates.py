@@ -16,11 +16,11 @@ from contracts.local_path_volumes import ALL_COPIES
 from kubelet.volumes import tree_updates, volume_copies
 from kubelet.volumes.tree_updates import Metadata
 from skiff.backup.capture.scan import CaptureError
-from skiff.node.health import cluster_storage
-from skiff.storage.agent import delta_receiver, delta_sender, differing_files, outgoing_delta
-from skiff.storage.agent.blocks import MIN_BLOCK_BYTES
-from skiff.storage.agent.delta_messages import Batch, Item, Outcome, Written, encode
-from skiff.storage.agent.delta_receiver import DeltaReceiver
+from skiff.health import cluster_storage
+from skiff.volumes.agent import delta_receiver, delta_sender, differing_files, outgoing_delta
+from skiff.volumes.agent.blocks import MIN_BLOCK_BYTES
+from skiff.volumes.agent.delta_messages import Batch, Item, Outcome, Written, encode
+from skiff.volumes.agent.delta_receiver import DeltaReceiver
 from tests.integration.test_replica_properties import site  # noqa: F401 - a fixture
 from tests.support.file_operations import overwrite
 from tests.support.hosts.block_io import drop_cached_pages

@@ -31,11 +31,11 @@ from skiff.backup import hooks
 from skiff.backup.capture import scan
 from skiff.backup.capture.pause import Writers
 from skiff.backup.node_backup import BackupRun
-from skiff.backup.repository_check import CheckState, check_and_repair
-from skiff.backup.restic import RepositoryAccess, Restic, ResticError
-from skiff.node.phases import teardown
+from skiff.lifecycle import teardown
 from skiff.node.sandbox import volume_access
-from skiff.storage import repository_keys
+from skiff.repository import repository_keys
+from skiff.repository.repository_check import CheckState, check_and_repair
+from skiff.repository.restic import RepositoryAccess, Restic, ResticError
 from tests.support.file_trees import describe
 from tests.support.restic_repository import create_repository, flip_bit
 from tests.unit.skiff.backup.local_cluster import LocalCluster

@@ -12,15 +12,16 @@ import pytest
 from click.testing import CliRunner
 
 from skiff.__main__ import root
-from skiff.backup import inventory, rehearsal
-from skiff.backup.catalog import IMAGES, NodeBackup, VolumeBackup
-from skiff.backup.disk_reserve import NoSpaceError
-from skiff.backup.repository import Backups
-from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup import rehearsal
 from skiff.node.config import node_state
 from skiff.node.sandbox import volume_access
-from skiff.storage.agent.receiver import Receiver
-from skiff.storage.agent.volumes import Session
+from skiff.operations import inventory
+from skiff.repository.catalog import IMAGES, NodeBackup, VolumeBackup
+from skiff.repository.disk_reserve import NoSpaceError
+from skiff.repository.repository import Backups
+from skiff.repository.restic import RepositoryAccess, Restic
+from skiff.volumes.agent.receiver import Receiver
+from skiff.volumes.agent.volumes import Session
 from tests.support.restic_repository import create_repository
 from tests.support.storage_agents import StorageHost
 

@@ -13,10 +13,10 @@ import pytest
 
 from cri_shim.images.image_build import LAYER_TYPE, blob_path, sha256_digest
 from skiff.backup import images, rehearsal
-from skiff.backup.catalog import IMAGES, NodeBackup
-from skiff.backup.disk_reserve import NoSpaceError
-from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.node.config.settings import Layout
+from skiff.repository.catalog import IMAGES, NodeBackup
+from skiff.repository.disk_reserve import NoSpaceError
+from skiff.repository.restic import RepositoryAccess, Restic
 from tests.support.forged_images import last_layer, runnable_image, with_last_layer, write_layout
 from tests.support.restic_repository import create_repository
 

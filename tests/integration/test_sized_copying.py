@@ -15,10 +15,10 @@ from contracts.volume_records import VolumeRecord
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup.capture.scan import SETTLE_NS
 from skiff.node.config import settings
+from skiff.operations.agent_client import AgentError, start_local
 from skiff.sized_volumes import pool_file, provisioning
-from skiff.storage.agent.volumes import NodeVolumes
-from skiff.storage.agent_client import AgentError, start_local
-from skiff.storage.copying import GroupCopy
+from skiff.volumes.agent.volumes import NodeVolumes
+from skiff.volumes.copying import GroupCopy
 from tests.integration.test_pool import (
     directory_on_disk,  # noqa: F401 - a fixture
     start,

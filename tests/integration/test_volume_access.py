@@ -13,11 +13,12 @@ import pytest
 
 from component_base import mounting
 from component_base.processes import child_pids
-from skiff.backup import file_move_journal, restic
-from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
-from skiff.storage.repository_keys import read_or_create
+from skiff.operations import file_move_journal
+from skiff.repository import restic
+from skiff.repository.repository_keys import read_or_create
+from skiff.repository.restic import RepositoryAccess, Restic, ResticError
 from tests.e2e.cluster import eventually, need
 from tests.support.file_trees import describe
 

@@ -16,13 +16,14 @@ import pytest
 from kubelet.volumes.local_path_store import DIVERGED, MIGRATED, ClaimRecord, LocalPathVolumeStore
 from skiff.backup.capture.scan import SETTLE_NS
 from skiff.node.config.component_processes import storage_agent_command
-from skiff.storage import agent_client, copying, protocol
-from skiff.storage.agent.file_list import Round
-from skiff.storage.agent.receiver import Receiver
-from skiff.storage.agent.sender import Sender
-from skiff.storage.agent.volumes import NodeVolumes
-from skiff.storage.agent_client import AgentError, start_local
-from skiff.storage.copying import GroupCopy
+from skiff.operations import agent_client, protocol
+from skiff.operations.agent_client import AgentError, start_local
+from skiff.volumes import copying
+from skiff.volumes.agent.file_list import Round
+from skiff.volumes.agent.receiver import Receiver
+from skiff.volumes.agent.sender import Sender
+from skiff.volumes.agent.volumes import NodeVolumes
+from skiff.volumes.copying import GroupCopy
 from tests.support.file_operations import ACL, NET_BIND_SERVICE
 from tests.support.storage_agents import StorageHost, describe_tree
 

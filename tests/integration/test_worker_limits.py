@@ -22,22 +22,23 @@ from msgspec.structs import replace
 from component_base.async_subprocesses import start_subprocess
 from component_base.file_locks import file_lock
 from component_base.tasks import wait_for_first
-from skiff.backup import rehearsal, worker_passwords
-from skiff.backup.catalog import IMAGES, NodeBackup, VolumeBackup
-from skiff.backup.repository import Backups, Repository
-from skiff.backup.restic import RepositoryAccess, Restic, ResticError
-from skiff.backup.restic_keys import KeyCommands
+from skiff.backup import rehearsal
 from skiff.backup.saved_files import SavedFiles
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import Layout
 from skiff.node.sandbox import volume_access
-from skiff.storage.agent import relay_server
-from skiff.storage.agent_client import AgentError
-from skiff.storage.protocol import Data, Message, StorageRequest
-from skiff.storage.relay.gateway import Gateway, open_gateway
-from skiff.storage.relay.restic_format import RepositoryKey
-from skiff.storage.relay.session import relay
+from skiff.operations.agent_client import AgentError
+from skiff.operations.protocol import Data, Message, StorageRequest
+from skiff.repository import worker_passwords
+from skiff.repository.catalog import IMAGES, NodeBackup, VolumeBackup
+from skiff.repository.relay import relay_server
+from skiff.repository.relay.gateway import Gateway, open_gateway
+from skiff.repository.relay.restic_format import RepositoryKey
+from skiff.repository.relay.session import relay
+from skiff.repository.repository import Backups, Repository
+from skiff.repository.restic import RepositoryAccess, Restic, ResticError
+from skiff.repository.restic_keys import KeyCommands
 from tests.support.restic_repository import create_repository
 from tests.support.storage_agents import StorageHost
 
@@ -237,7 +238,7 @@ def test_a_prune_copies_no_more_than_the_disk_can_spare(site: Site) -> None:
 
 
 def test_a_repository_stays_small_enough_to_be_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.storage.relay.gateway.read_limits", Mock(process_bytes=lambda: 20_000))
+    monkeypatch.setattr("skiff.repository.relay.gateway.read_limits", Mock(process_bytes=lambda: 20_000))
     restic = site.repository.restic("w")
     key = RepositoryKey(restic.key())
     for expected in (200, 500):  # 100 blobs in all backups together
@@ -252,7 +253,7 @@ async def test_the_relay_holds_one_large_file_of_a_node_at_a_time(
     disk: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # On a busy host, a thread that has delivered one file may not have dropped it before another reads the next.
-    monkeypatch.setattr("skiff.storage.relay.session.ThreadPoolExecutor", lambda _: ThreadPoolExecutor(1))
+    monkeypatch.setattr("skiff.repository.relay.session.ThreadPoolExecutor", lambda _: ThreadPoolExecutor(1))
     restic = create_site(disk, tmp_path).repository.restic("w")
     content = pack(RepositoryKey(restic.key()), 1, 40 * MIB)
     path = f"/data/{hashlib.sha256(content).hexdigest()}"

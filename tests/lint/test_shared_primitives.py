@@ -24,9 +24,9 @@ RENAMES = {
     "cri_shim/images/repair.py": "moves files of any type",
     "kubelet/volumes/atomic_writer.py": "switches the ..data link, as upstream does",
     "skiff/backup/capture/changes.py": "assembles a volume in a staging directory, which is synced as a whole",
-    "skiff/backup/host_path_restore.py": "exchanges all entries of a directory, and then syncs its filesystem",
+    "skiff/restore/files/host_path_restore.py": "exchanges all entries of a directory, and then syncs its filesystem",
     "skiff/node/sandbox/mirror.py": "prepares files and sockets outside the component's reach",
-    "skiff/storage/relay/backends.py": "renames and syncs through a descriptor, so that no link is followed",
+    "skiff/repository/relay/backends.py": "renames and syncs through a descriptor, so that no link is followed",
 }
 KERNEL, TEMPORARY, REGENERATED = "/proc or /sys", "a temporary directory", "written again after each boot"
 WRITES_IN_PLACE = {
@@ -63,7 +63,7 @@ GROWS_DELAYS = {
 }
 USES_RTNETLINK = {
     "component_base/links.py": "the module",
-    "skiff/node/support_bundle/collection.py": "collects the output of commands, for people",
+    "skiff/support_bundle/collection.py": "collects the output of commands, for people",
 }
 WRITES_HTTP = {
     "component_base/http2/plain.py": "the datastore's HTTP/1.1 server",

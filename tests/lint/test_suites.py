@@ -62,10 +62,10 @@ def test_a_change_selects_the_suites_of_the_code_that_depends_on_it() -> None:
         "contracts/volume_records.py": storage,
         "contracts/storage_operations.py": storage,
         "component_base/xattrs.py": storage,
-        "skiff/node/supervisor/storage_watch.py": storage,
+        "skiff/node/supervisor/operation_watch.py": storage,
         "skiff/commands/compose.py": {"rootless"},
         "skiff/commands/alerts.py": {"alerts"},
-        "skiff/node/health/cluster_storage.py": {"alerts"},
+        "skiff/health/cluster_storage.py": {"alerts"},
     }.items():
         selected = {name for name, suite in SUITES.items() if suite.is_touched_by([file], related)}
         assert expected <= selected, file

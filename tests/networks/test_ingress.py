@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from skiff.lifecycle.teardown import stop_http_proxy
 from skiff.node.config.settings import Layout
-from skiff.node.phases.teardown import stop_http_proxy
 from tests.e2e.cluster import eventually, need
 from tests.networks.topology import Topology
 from tests.support.pebble import Pebble

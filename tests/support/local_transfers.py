@@ -14,12 +14,12 @@ import pytest
 
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup.capture import pause, scan
-from skiff.storage.agent import block_stream, delta_receiver
-from skiff.storage.agent.__main__ import bind_methods
-from skiff.storage.agent.sender import Sender
-from skiff.storage.agent.volumes import Session
-from skiff.storage.copying import GroupCopy
-from skiff.storage.protocol import METHODS, Data
+from skiff.daemons.agent import bind_methods
+from skiff.operations.protocol import METHODS, Data
+from skiff.volumes.agent import block_stream, delta_receiver
+from skiff.volumes.agent.sender import Sender
+from skiff.volumes.agent.volumes import Session
+from skiff.volumes.copying import GroupCopy
 from tests.support.storage_agents import StorageHost, describe_tree
 
 #: Longer than the kernel's tick.

@@ -2,7 +2,7 @@
 
 from component_base import metrics
 from component_base.safeguards import Safeguard
-from skiff.node.health.safeguards import failed_safeguards
+from skiff.health.safeguards import failed_safeguards
 
 
 def has_failed(safeguard: Safeguard) -> bool:

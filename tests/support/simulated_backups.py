@@ -28,20 +28,24 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff import readiness
 from skiff.__main__ import root
-from skiff.backup import credentials, namespace_restore, restore, restore_outcome
-from skiff.backup.archive import STORE, BackupSummary
-from skiff.backup.catalog import CLUSTER_FILE
-from skiff.backup.namespace_restore_plan import manifest_for_restore
-from skiff.backup.repository import Repository
-from skiff.backup.restic import RepositoryAccess, Restic
-from skiff.backup.restore import UnpackedBackup
-from skiff.backup.restore_context import RestoreContext
+from skiff.backup import cluster_backup
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.rollback import objects, pod_quota
-from skiff.storage import claim_restore, cluster_backup, volume_pods
-from skiff.storage.cluster import Volume
+from skiff.operations.cluster import Volume
+from skiff.repository import credentials
+from skiff.repository.archive import STORE, BackupSummary
+from skiff.repository.catalog import CLUSTER_FILE
+from skiff.repository.repository import Repository
+from skiff.repository.restic import RepositoryAccess, Restic
+from skiff.restore.namespace import namespace_restore, restore_outcome
+from skiff.restore.namespace.namespace_restore_plan import manifest_for_restore
+from skiff.restore.node import node_restore
+from skiff.restore.node.node_restore import UnpackedBackup
+from skiff.restore.pvc import claim_restore
+from skiff.restore.restore_context import RestoreContext
+from skiff.restore.rollback import objects, pod_quota
 from skiff.testing import Cluster
+from skiff.volumes import volume_pods
 
 NAMESPACE = "shop"
 _ACCESS = RepositoryAccess("/backups", "password")
@@ -70,7 +74,7 @@ class Site:
         monkeypatch.setattr(Restic, "__init__", lambda *_, **__: None)
         monkeypatch.setattr(Restic, "restore", self._download)
         monkeypatch.setattr("skiff.backup.images.saved_ids", lambda *_: set())
-        monkeypatch.setattr(restore, "unpack", self._unpack)
+        monkeypatch.setattr(node_restore, "unpack", self._unpack)
         monkeypatch.setattr(cluster_backup, "save_selection", self._save_selection)
         monkeypatch.setattr(claim_restore, "restore_volumes", self._restore_volumes)
         monkeypatch.setattr(claim_restore, "restore_exactly", self._restore_exactly)

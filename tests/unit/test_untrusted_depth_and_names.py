@@ -16,11 +16,11 @@ from kubelet.config_object_cache import fetch_secret
 from kubelet.pod import Volume
 from kubelet.volumes import persistent_volumes
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
-from skiff.backup import inventory
+from skiff.lifecycle import containers
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.phases import containers
-from skiff.node.support_bundle.objects import strings
+from skiff.operations import inventory
 from skiff.pki import key_rotation_on_node
+from skiff.support_bundle.objects import strings
 
 DEPTH = 1100
 

@@ -25,7 +25,7 @@ from contracts.volume_records import REPLICATE, REPLICATION_INTERVAL
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from kubelet.volumes.local_path_store import pod_mount_points
 from skiff.node.config.settings import Layout
-from skiff.storage.cluster import Volume
+from skiff.operations.cluster import Volume
 from tests.e2e.nodes import kubectl
 from tests.support.hosts.host import SKIFF, Host
 from tests.support.hosts.network import lan_hosts

@@ -25,7 +25,7 @@ from component_base.processes import read_text_or_empty
 from contracts.problems import INTERVAL_SECONDS
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.backup.capture.scan import SETTLE_NS
-from skiff.backup.worker_passwords import SCRYPT_N, SCRYPT_P, SCRYPT_R
+from skiff.repository.worker_passwords import SCRYPT_N, SCRYPT_P, SCRYPT_R
 from tests.e2e.cluster import eventually
 from tests.e2e.volume_client import VolumeClient
 from tests.support.backup_commands import subcommand

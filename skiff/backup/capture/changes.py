@@ -30,7 +30,7 @@ from skiff.backup.capture.scan import (
     open_entry,
     walk,
 )
-from skiff.backup.restic_output import listed_name
+from skiff.repository.restic_output import listed_name
 
 FILES, PATHS = "files", "paths"
 _FICLONE = 0x40049409

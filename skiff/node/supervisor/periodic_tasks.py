@@ -29,7 +29,7 @@ from skiff.node.host import fallback_address, interfaces, service_routes
 from skiff.node.host.clock import record_running_time
 from skiff.node.supervisor import addon_watch, credential_watch, launch, status
 from skiff.node.supervisor.control_plane_discovery import ControlPlaneDiscovery
-from skiff.node.supervisor.storage_watch import StorageWatch
+from skiff.node.supervisor.operation_watch import OperationWatch
 
 log = logging.getLogger(__name__)
 
@@ -63,7 +63,7 @@ def create_background_tasks(
     ]
     if node.role == "control-plane":
         tasks.append(restart_on_failure(partial(apply_manifests, layout, clock), "manifests", clock))
-        tasks.append(restart_on_failure(StorageWatch(node, layout, clock).run, "storage operations", clock))
+        tasks.append(restart_on_failure(OperationWatch(node, layout, clock).run, "storage operations", clock))
     if finish:
         tasks.append(finish_start(layout, clock))
     if files := node.backup_schedule(layout):

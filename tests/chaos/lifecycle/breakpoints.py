@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from contracts.storage_operations import Phase
-from skiff.storage import transfer
-from skiff.storage.agent_client import Agent
-from skiff.storage.cluster import Cluster
-from skiff.storage.copying import GroupCopy
-from skiff.storage.operation import ClaimedOperation
-from skiff.storage.protocol import Data
-from skiff.storage.volume_locks import VolumeLocks
+from skiff.operations.agent_client import Agent
+from skiff.operations.claimed_operation import ClaimedOperation
+from skiff.operations.cluster import Cluster
+from skiff.operations.protocol import Data
+from skiff.volumes import transfer
+from skiff.volumes.copying import GroupCopy
+from skiff.volumes.volume_locks import VolumeLocks
 
 MARKER = Path("/var/log/breakpoint")
 #: Half of what the application changes between two rounds.

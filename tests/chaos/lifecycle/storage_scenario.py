@@ -17,10 +17,10 @@ from apimachinery import timestamps
 from contracts.sized_volumes import PoolReport
 from contracts.storage_operations import BACKUPS, TRANSFERS, Phase
 from contracts.volume_records import REPLICATE, REPLICATION_INTERVAL, Copy, Hold
-from skiff.backup import worker_passwords
-from skiff.backup.isolation import RETAINED_LABEL
-from skiff.storage import protocol
-from skiff.storage.cluster import Volume, is_ready
+from skiff.operations import protocol
+from skiff.operations.cluster import Volume, is_ready
+from skiff.repository import worker_passwords
+from skiff.restore.node.isolation import RETAINED_LABEL
 from tests.chaos.lifecycle import breakpoints, ledger
 from tests.chaos.lifecycle.hosts import DIRECTORIES, NAS, LifecycleHost, Result
 from tests.chaos.lifecycle.ledger import CLAIMS, NAMESPACE, VOLUMES, AcceptedLoss, Ledger

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from apimachinery import timestamps
-from skiff.storage.cluster import is_ready
+from skiff.operations.cluster import is_ready
 from tests.e2e.runbooks.site import PASSWORD, PASSWORD_FILE, PATCHED, REBOOT_REQUIRED, REPOSITORY, RunbookCluster
 from tests.support.waiting import eventually
 

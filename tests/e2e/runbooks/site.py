@@ -15,8 +15,8 @@ from pathlib import Path
 import yaml
 
 from apimachinery import Obj
-from skiff.backup import worker_passwords
 from skiff.node.config.settings import DEFAULT_STATE
+from skiff.repository import worker_passwords
 from tests.e2e.cluster import kubectls
 from tests.e2e.manual_reader import SYSTEM_PATH
 from tests.support.hosts.host import SKIFF, CommandFailedError, Host, unique_name

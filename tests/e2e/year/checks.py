@@ -13,7 +13,7 @@ from cryptography import x509
 
 from apimachinery import Obj
 from contracts.storage_operations import AUTOMATIC_LABEL, Phase
-from skiff.backup import worker_passwords
+from skiff.repository import worker_passwords
 from tests.e2e.nodes import skiff
 from tests.e2e.year.applications import APPLICATIONS, NOTES, WIKI, Application
 from tests.e2e.year.retention_model import Backup, retained

@@ -3,8 +3,8 @@
 import re
 import subprocess
 
-from skiff.backup import worker_passwords
 from skiff.node.config import oldest_version
+from skiff.repository import worker_passwords
 from tests.e2e.databases import TOOLS
 from tests.e2e.nodes import join, skiff
 from tests.e2e.year import applications, checks

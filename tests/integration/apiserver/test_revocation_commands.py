@@ -24,9 +24,9 @@ from kubeclient.kubeconfig import APISERVERS_FILE
 from kubeclient.rest import MERGE_PATCH
 from skiff.__main__ import root
 from skiff.commands import node as node_command
+from skiff.health import report, version_skew
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import report, version_skew
 from skiff.node.host.preflight import Finding
 from skiff.pki import revocation
 from tests.integration.apiserver.test_revocation import CONFIG_MAPS, revoke

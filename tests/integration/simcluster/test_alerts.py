@@ -252,7 +252,7 @@ def test_a_tenant_gets_the_problems_of_its_own_objects(
         skiffctl(f"create namespace {name}")
         skiffctl(f"-n {name} create rolebinding owner --clusterrole=view --user={name}")
 
-    monkeypatch.setattr("skiff.backup.inventory.volume_node_name", lambda _: "a")
+    monkeypatch.setattr("skiff.operations.inventory.volume_node_name", lambda _: "a")
     monkeypatch.setattr(store, "is_local_path_volume", lambda _: True)
     for namespace in ("shop", "bank"):
         create_namespace(namespace)

@@ -13,12 +13,12 @@ from component_base.clock import SystemClock
 from contracts import stored_volumes
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.backup import namespace_restore, namespace_restore_plan
-from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.commands import volumes
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.restore.namespace import namespace_restore, namespace_restore_plan
+from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.testing import Cluster
 
 ENFORCE = "pod-security.kubernetes.io/enforce"

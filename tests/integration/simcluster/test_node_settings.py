@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.lifecycle import node_metadata, preset_token
 from skiff.node.config.node_state import NodeState
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.config.taints import parse_taint
-from skiff.node.phases import node_metadata, preset_token
 from skiff.pki import bootstrap_tokens
 from skiff.pki.preset_tokens import ServerToken
 from skiff.testing import Cluster

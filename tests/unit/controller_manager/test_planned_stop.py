@@ -7,7 +7,7 @@ import pytest
 from contracts import planned_stop
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
 from controller_manager.node.pod_gc import PodGcController
-from skiff.storage.cluster import is_declared_off
+from skiff.operations.cluster import is_declared_off
 from tests.unit.controller_manager.addons.test_load_balancer import NODES, SERVICES, SLICES, LoadBalancerHarness
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes, patches, pod
 from tests.unit.controller_manager.test_endpoints import PODS, setting

@@ -17,8 +17,8 @@ from kube_proxy.network_policy.service import BRIDGE_SYSCTLS
 from kube_proxy.nft import NftError
 from kube_proxy.services.health import create_metrics_app
 from serving.http_server import HttpServer
+from skiff.health import registry, report, safeguards
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import registry, report, safeguards
 from skiff.node.host.preflight import Finding
 from tests.integration.ports import free_ports
 from tests.support.safeguards import has_failed

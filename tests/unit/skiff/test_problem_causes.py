@@ -10,8 +10,8 @@ from apimachinery import Obj
 from contracts.problems import PVC, NodeReport, ObjectReference, Problem, ProblemList, by_cause
 from contracts.volume_records import Hold, VolumeRecord
 from skiff.alerts import aggregation, causes, messages, receivers
-from skiff.node.health import api, cluster_storage
-from tests.unit.skiff.node.test_backup_coverage import volume
+from skiff.health import api, cluster_storage
+from tests.unit.skiff.health.test_backup_coverage import volume
 from tests.unit.skiff.test_alerts import Timeline, problem
 
 

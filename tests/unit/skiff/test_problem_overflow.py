@@ -15,8 +15,8 @@ from component_base.clock import SystemClock
 from contracts.problems import KEY, PVC, ObjectReference, Problem, ProblemList
 from diagnostics.why.collector import summarize
 from skiff.alerts import aggregation, node_checks
+from skiff.health.registry import NODE_SUBJECTS
 from skiff.node.config.settings import Layout
-from skiff.node.health.registry import NODE_SUBJECTS
 from skiff.node.host.preflight import Finding
 
 
@@ -62,8 +62,8 @@ async def test_a_tenant_hears_only_of_its_own_omitted_problems(
 
 def test_a_nodes_report_has_room_for_each_namespace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_checks, "_run_due", lambda *_: full_claims(["noisy"] * 150 + ["shop", ""]))
-    monkeypatch.setattr("skiff.node.health.volume_usage.measure", lambda *_: {})
-    monkeypatch.setattr("skiff.node.health.isolation.run_jobs", lambda *_, **__: [Mock(items=[])] * 2)
+    monkeypatch.setattr("skiff.health.volume_usage.measure", lambda *_: {})
+    monkeypatch.setattr("skiff.health.isolation.run_jobs", lambda *_, **__: [Mock(items=[])] * 2)
     report, _ = node_checks.run(Mock(node_name="a"), Layout.of(tmp_path), SystemClock(), with_cluster=False)
     assert len(report.problems) == aggregation.MAX_PROBLEMS
     assert {problem.namespace for problem in report.problems} == {"", "noisy", "shop"}

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from skiff.storage import volume_pods
-from skiff.storage.cluster import Volume
+from skiff.operations.cluster import Volume
+from skiff.volumes import volume_pods
 from tests.unit.skiff.backup.fakes import persistent_volume
 
 #: Returns whether the pod is Ready at a time, and its number of restarts.

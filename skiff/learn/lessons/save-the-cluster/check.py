@@ -2,7 +2,7 @@ import os
 import tempfile
 from pathlib import Path
 
-from skiff.backup import archive
+from skiff.repository import archive
 
 file = Path("/tmp/learn-backup.tar")
 goal(os.access(file, os.R_OK), f"You can read `{file}`.")

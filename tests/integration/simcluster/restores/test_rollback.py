@@ -7,7 +7,7 @@ import pytest
 
 from apimachinery import Obj
 from skiff.errors import CommandError
-from skiff.storage import cluster as storage_cluster
+from skiff.operations import cluster as storage_cluster
 from tests.integration.simcluster.test_manifests_directory import Node
 from tests.support.simulated_backups import Site, claim, contents, definition, obj, serve_json, workload
 
@@ -297,7 +297,7 @@ def test_a_workload_stays_on_the_node_that_has_its_bind_mount(site: Site, kind: 
         raise CommandError("interrupted")
 
     with pytest.MonkeyPatch.context() as patch:  # by then the Job is deleted, and not yet created again
-        patch.setattr("skiff.rollback.objects.settle", interrupt)
+        patch.setattr("skiff.restore.rollback.objects.settle", interrupt)
         assert "interrupted" in site.roll_back("--skip-volume=node-1:/srv/files", 1)
     output = site.roll_back("--skip-volume=node-1:/srv/files")
     assert site.get(f"{kind.lower()}/files")["spec"]["template"]["spec"].get("nodeSelector") == selector

@@ -12,7 +12,7 @@ from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONE
 from contracts.volumes import CLAIMS, CLASSES, HOSTNAME_LABEL, SELECTED_NODE, VOLUMES
 from controller_manager.addons.local_path.provisioner import FINALIZER, LocalPathProvisioner
 from controller_manager.addons.node_requests import NODES
-from skiff.node.health import orphaned_volumes
+from skiff.health import orphaned_volumes
 from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.harness import merge
 from tests.unit.controller_manager.test_volumes import Storage

@@ -16,9 +16,9 @@ from component_base.clock import SystemClock
 from component_base.processes import start_ticks
 from kube_proxy.entry import HTTP_PROXY_PID
 from kube_proxy.ingress.process import HaproxyProcess
-from skiff.node.health.components import check_haproxy
+from skiff.health.components import check_haproxy
+from skiff.lifecycle import teardown
 from skiff.node.host.preflight import Finding
-from skiff.node.phases import teardown
 from tests.support.waiting import until
 from tests.unit.kube_proxy.ingress_harness import WEB, ProxyHarness
 
@@ -74,7 +74,7 @@ async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_i
 async def test_an_occupied_port_is_reported_and_bound_once_it_is_free(
     harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.node.health.components.settle", lambda attempt, clock: attempt())
+    monkeypatch.setattr("skiff.health.components.settle", lambda attempt, clock: attempt())
 
     async def problems() -> str:
         results = check_haproxy(Mock(), Mock(http_proxy=harness.directory), SystemClock())

@@ -19,21 +19,15 @@ from contracts.backup_manifests import Manifest, ManifestNode, ManifestVolume
 from contracts.local_path_volumes import PROVISIONER, node_affinity_for
 from contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
-from skiff.backup import (
-    catalog,
-    node_backup,
-    rehearsal,
-    repository,
-    restore_phases,
-    worker_passwords,
-)
+from skiff.backup import node_backup, node_parts, rehearsal, schedule_update
+from skiff.backup.agent_service import NodeBackups
 from skiff.backup.capture import pause, scan
-from skiff.backup.restic import RepositoryAccess, Restic, ResticError
-from skiff.backup.restic_output import Damage
-from skiff.storage import node_parts, schedule_update
-from skiff.storage.agent import receiver
-from skiff.storage.agent.backups import NodeBackups
-from skiff.storage.relay import backends
+from skiff.repository import catalog, repository, worker_passwords
+from skiff.repository.relay import backends
+from skiff.repository.restic import RepositoryAccess, Restic, ResticError
+from skiff.repository.restic_output import Damage
+from skiff.restore import restore_phases
+from skiff.volumes.agent import receiver
 from tests.unit.skiff.backup.local_cluster import LocalCluster
 
 

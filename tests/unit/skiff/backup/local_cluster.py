@@ -24,21 +24,23 @@ from contracts.incarnation import SUSPENDED_KEY
 from contracts.volume_records import REPORTS_ANNOTATION
 from kubeclient.rest import JSON_PATCH
 from skiff.__main__ import root
-from skiff.backup import archive, credentials, datastore, file_move_journal, inventory, restore, schedules
-from skiff.backup.repository import Repository
-from skiff.backup.restic import RepositoryAccess
+from skiff.backup import cluster_backup, datastore, schedule, schedule_status
+from skiff.daemons.agent import bind_methods
 from skiff.errors import CommandError
+from skiff.health import cluster_backups
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import cluster_backups
 from skiff.node.host.preflight import Finding
 from skiff.node.membership.cluster_identity import CONFIG_MAP
-from skiff.storage import cluster_backup, repository_lease, schedule
-from skiff.storage.agent.__main__ import bind_methods
-from skiff.storage.agent.volumes import Session
-from skiff.storage.agent_client import AgentError
-from skiff.storage.cluster import Cluster
-from skiff.storage.protocol import METHODS
+from skiff.operations import file_move_journal, inventory
+from skiff.operations.agent_client import AgentError
+from skiff.operations.cluster import Cluster
+from skiff.operations.protocol import METHODS
+from skiff.repository import archive, credentials, repository_lease
+from skiff.repository.repository import Repository
+from skiff.repository.restic import RepositoryAccess
+from skiff.restore.node import node_restore
+from skiff.volumes.agent.volumes import Session
 
 #: Stands in for a method of an agent. It gets a function that runs the real one.
 Override = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
@@ -114,8 +116,8 @@ class LocalCluster:
         self.layout = self.add_node("a", "control-plane")
         self.config = settings.require(self.layout)
         self.cluster = Cluster(self.layout, cast(Any, self.api), print)
-        unpacked = restore.UnpackedBackup(directory, self.config, archive.BackupSummary(cluster_id="ours"))
-        monkeypatch.setattr(restore, "unpack", lambda *_: unpacked)
+        unpacked = node_restore.UnpackedBackup(directory, self.config, archive.BackupSummary(cluster_id="ours"))
+        monkeypatch.setattr(node_restore, "unpack", lambda *_: unpacked)
         monkeypatch.setattr(datastore, "save", self._save_datastore)
         monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
         monkeypatch.setattr(inventory, "call_api", lambda _config, _layout, request: asyncio.run(request(self.api)))
@@ -206,7 +208,7 @@ class LocalCluster:
     def findings(self) -> list[Finding]:
         """Returns what `skiff status` finds wrong with the backups."""
         now, objects = SystemClock().now(), self.api.objects
-        found = list(schedules.check_backup_schedules(self.config, self.layout, now))
+        found = list(schedule_status.check_backup_schedules(self.config, self.layout, now))
         for planned in msgspec.convert(objects["clusterbackupschedules"], list[api.ClusterBackupSchedule]):
             found += cluster_backups.evaluate(planned, self.runs, self.layouts, now)
         published = msgspec.convert(objects["backupmanifests"], list[BackupManifest])

@@ -12,10 +12,10 @@ from contracts.volumes import VOLUMES
 from skiff.backup import hooks, volume_backup
 from skiff.backup.capture import pause
 from skiff.backup.capture.scan import CaptureError, RacyWindow
-from skiff.backup.catalog import NodeBackup
-from skiff.backup.restic import ResticError
-from skiff.backup.restic_output import Damage
 from skiff.errors import CommandError
+from skiff.repository.catalog import NodeBackup
+from skiff.repository.restic import ResticError
+from skiff.repository.restic_output import Damage
 from tests.unit.skiff.backup.fakes import FakeNode, persistent_volume, shop_pod
 
 

@@ -17,8 +17,8 @@ from skiff.backup import pause_policy
 from skiff.backup.capture import changes, pause, scan
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError
-from skiff.backup.catalog import Consistency
 from skiff.backup.volume_backup import BASE_TIMEOUT_SECONDS, VolumeUploader
+from skiff.repository.catalog import Consistency
 from tests.support.file_trees import describe
 from tests.support.waiting import eventually
 

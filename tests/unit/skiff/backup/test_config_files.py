@@ -9,11 +9,12 @@ import msgspec
 import pytest
 
 from component_base.durability import write_private
-from skiff.backup import archive, config_files, datastore
+from skiff.backup import config_files, datastore
 from skiff.commands.config_file import schema
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
-from tests.unit.skiff.backup.test_restore import contents, make_node, no_slow_parts, skiff  # noqa: F401 - autouse
+from skiff.repository import archive
+from tests.unit.skiff.restore.node.test_restore import contents, make_node, no_slow_parts, skiff  # noqa: F401 - autouse
 
 CONFIG = b"# ours\nnode-ip:\n  127.0.0.1\nacme-email: a@example.com\nserver: https://192.0.2.1:6443\n"
 MANIFESTS = "app.yaml", "app.yaml.skip", "chart/Chart.yaml", "chart/.helmignore", "chart/files/.env"

@@ -6,10 +6,11 @@ import pytest
 
 from apimachinery import Obj
 from contracts.storage_operations import HostPath, ScheduleSpec
-from skiff.backup import copy_choice, coverage, exclusions, host_paths
-from skiff.backup.catalog import NodeBackup, VolumeBackup
-from skiff.backup.copy_choice import Candidate, DoubtfulChoiceError, Goal, Kind
-from skiff.storage.relay.gateway import MAX_SNAPSHOT_BYTES
+from skiff.backup import coverage, exclusions, host_paths
+from skiff.repository import recovery_choice
+from skiff.repository.catalog import NodeBackup, VolumeBackup
+from skiff.repository.recovery_choice import Candidate, DoubtfulChoiceError, Goal, Kind
+from skiff.repository.relay.gateway import MAX_SNAPSHOT_BYTES
 from tests.unit.skiff.backup.fakes import manifest, saved_volume
 
 USES_CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
@@ -98,8 +99,10 @@ def test_other_tools_annotations_get_a_hint_until_they_have_their_equivalent() -
 
 def test_a_backup_with_exclusions_does_not_displace_the_replica_unasked() -> None:
     def choose(time: float, goal: Goal) -> Candidate:
-        backups = copy_choice.in_backups([manifest(1, saved_volume(excluded=("photos",)), time=time)], {"pvc-1": ""})
-        return copy_choice.choose([replica, *backups], ("pvc-1",), goal).chosen
+        backups = recovery_choice.in_backups(
+            [manifest(1, saved_volume(excluded=("photos",)), time=time)], {"pvc-1": ""}
+        )
+        return recovery_choice.choose([replica, *backups], ("pvc-1",), goal).chosen
 
     replica = Candidate(kind=Kind.REPLICA, name="replica.0.1", volumes=("pvc-1",), node="b", time=1)
     assert choose(300, Goal.CONTINUE) == replica
@@ -110,10 +113,10 @@ def test_a_backup_with_exclusions_does_not_displace_the_replica_unasked() -> Non
 
 def test_the_state_before_a_rollback_is_only_taken_on_request() -> None:
     backups = [manifest(1, saved_volume()), manifest(2, saved_volume(), namespace="shop")]
-    candidates = copy_choice.in_backups(backups, {"pvc-1": ""})
-    assert copy_choice.choose_backup(backups).id == "bbbb1"
-    assert copy_choice.choose(candidates, ("pvc-1",), Goal.CONTINUE).chosen.name == "bbbb1"
-    assert copy_choice.choose(candidates, ("pvc-1",), Goal.OVERWRITE, "bbbb2").chosen.name == "bbbb2"
+    candidates = recovery_choice.in_backups(backups, {"pvc-1": ""})
+    assert recovery_choice.choose_backup(backups).id == "bbbb1"
+    assert recovery_choice.choose(candidates, ("pvc-1",), Goal.CONTINUE).chosen.name == "bbbb1"
+    assert recovery_choice.choose(candidates, ("pvc-1",), Goal.OVERWRITE, "bbbb2").chosen.name == "bbbb2"
 
 
 @pytest.mark.parametrize("path", ["é" * 500, '"' * 1000], ids=["long in tags", "long in JSON"])

@@ -11,17 +11,19 @@ import pytest
 from click.testing import CliRunner
 
 from contracts.revocations import Revocation
-from skiff.backup import credentials, node_backup, restore, worker_passwords
-from skiff.backup import restore_phases as phases
-from skiff.backup.catalog import NodeBackup
-from skiff.backup.restic import RepositoryAccess, Restic
-from skiff.backup.restore_context import RestoreOptions
+from skiff.backup import node_backup
+from skiff.backup.agent_service import NodeBackups
 from skiff.commands.backup import backup
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.pki import revocation
-from skiff.storage.agent.backups import NodeBackups
+from skiff.repository import credentials, worker_passwords
+from skiff.repository.catalog import NodeBackup
+from skiff.repository.restic import RepositoryAccess, Restic
+from skiff.restore import restore_phases as phases
+from skiff.restore.node import node_restore
+from skiff.restore.restore_context import RestoreOptions
 
 #: The password of worker "w", derived from the main password "main".
 PASSWORD = "skiff-worker:w:23c8dff869a7a93ac473dae22cd459bb2ad5db4b4dcf20a45d4cc89c0f314705"
@@ -62,7 +64,7 @@ def test_a_node_neither_uses_nor_stores_the_password_of_another(
 
 
 def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(restore, "current_settings", Mock(return_value=Mock(role="worker", node_name="w")))
+    monkeypatch.setattr(node_restore, "current_settings", Mock(return_value=Mock(role="worker", node_name="w")))
     with pytest.raises(CommandError, match=r"must not have the main password.*--node w"):
         phases.run(
             Layout.of(tmp_path), RestoreOptions(repository=RepositoryAccess("/nas", "main")), Mock(), print, Mock()
@@ -90,8 +92,8 @@ def test_restoring_keys_keeps_the_clusters_revocations(
         layout.pki.mkdir(parents=True)
         (layout.pki / revocation.FILE).write_bytes(msgspec.json.encode(entries))
     config = settings.ClusterSettings(node_name="a", node_ip="127.0.0.1")
-    plan = restore.RestorePlan(Mock(directory=staged.state), config, is_same_cluster, False, tmp_path / "aside")
-    assert (staged.pki / revocation.FILE, node.pki / revocation.FILE) in restore.plan_file_moves(plan, node)
+    plan = node_restore.RestorePlan(Mock(directory=staged.state), config, is_same_cluster, False, tmp_path / "aside")
+    assert (staged.pki / revocation.FILE, node.pki / revocation.FILE) in node_restore.plan_file_moves(plan, node)
     assert set(revocation.read_local(staged).entries) == {new if is_same_cluster else old, other}
 
 

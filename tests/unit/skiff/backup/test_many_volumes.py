@@ -14,14 +14,15 @@ import pytest
 from msgspec.structs import replace
 
 from etcd_raft.front.server.backend import StoreLimits
-from skiff.backup import catalog, manifests, volume_backup
-from skiff.backup.catalog import Consistency, VolumeBackup
+from skiff.backup import volume_backup
 from skiff.backup.node_backup import BackupRun, PartRequest
-from skiff.backup.records import Record
-from skiff.backup.restic import Restic
-from skiff.backup.retention import RetentionPolicy, expired_manifests
-from skiff.storage.protocol import StorageRequest
-from skiff.storage.relay.gateway import Gateway
+from skiff.operations.protocol import StorageRequest
+from skiff.repository import catalog, manifests
+from skiff.repository.catalog import Consistency, VolumeBackup
+from skiff.repository.records import Record
+from skiff.repository.relay.gateway import Gateway
+from skiff.repository.restic import Restic
+from skiff.repository.retention import RetentionPolicy, expired_manifests
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, saved_volume
 
 

@@ -10,12 +10,13 @@ import pytest
 from apimachinery import Obj
 from contracts.storage_operations import HostPath
 from contracts.volumes import CLAIMS
-from skiff.backup import catalog, exclusions, saved_files
-from skiff.backup.catalog import NodeBackup, VolumeBackup
-from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.backup import exclusions, saved_files
 from skiff.compose import backup_advice
 from skiff.errors import CommandError
-from skiff.rollback import data_plan
+from skiff.repository import catalog
+from skiff.repository.catalog import NodeBackup, VolumeBackup
+from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.restore.rollback import data_plan
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, persistent_volume, saved_volume, shop_pod
 
 

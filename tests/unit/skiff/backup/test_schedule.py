@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from skiff.backup import archive, retention
 from skiff.node.config import backup_schedule
 from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.supervisor import periodic_tasks
+from skiff.repository import archive, retention
 from tests.support.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0

@@ -9,13 +9,15 @@ from unittest.mock import Mock
 import pytest
 
 from component_base import mount_table
-from skiff.backup import archive, attempts, datastore, inventory, schedules, suspension
+from skiff.backup import attempts, datastore, schedule_status, suspension
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
 from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ClusterSettings, Layout, Role
 from skiff.node.host import storage_checks
-from tests.unit.skiff.backup.test_restore import skiff
+from skiff.operations import inventory
+from skiff.repository import archive
+from tests.unit.skiff.restore.node.test_restore import skiff
 
 SUMMARY = archive.BackupSummary(cluster_id="ours")
 
@@ -39,7 +41,7 @@ class Host:
         return skiff(self.layout, "backup", *words, code=code).output
 
     def problems(self) -> str:
-        findings = schedules.check_backup_schedules(settings.require(self.layout), self.layout, time.time())
+        findings = schedule_status.check_backup_schedules(settings.require(self.layout), self.layout, time.time())
         return "\n".join(": ".join((finding.detail, *finding.errors)) for finding in findings if not finding.ok)
 
 
@@ -209,5 +211,5 @@ def test_a_directory_that_the_same_count_has_rotated_needs_no_confirmation(host:
 
 
 def test_status_does_not_deny_the_backups_that_are_not_scheduled(host: Host) -> None:
-    [finding] = schedules.check_backup_schedules(settings.require(host.layout), host.layout, time.time())
+    [finding] = schedule_status.check_backup_schedules(settings.require(host.layout), host.layout, time.time())
     assert finding.detail == f"no scheduled one in {host.layout.auto_backups} yet"

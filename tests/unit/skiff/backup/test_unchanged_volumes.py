@@ -12,8 +12,8 @@ import pytest
 from contracts.backup_manifests import Manifest
 from skiff.backup import parent_snapshots
 from skiff.backup.capture import scan
-from skiff.backup.restic import ResticError
-from skiff.backup.restic_output import Damage
+from skiff.repository.restic import ResticError
+from skiff.repository.restic_output import Damage
 from tests.unit.skiff.backup.fakes import FakeNode
 
 

@@ -19,16 +19,16 @@ from contracts.local_path_volumes import PROVISIONER, node_affinity_for
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT, TransferSpec, VolumeStatus
 from contracts.volume_records import LIVE, Branch, DiskReport
 from contracts.volumes import PROVISIONED_BY, VOLUMES
-from skiff.backup import manifests
-from skiff.backup.catalog import RUN_TAG, VOLUME_TAG, Consistency, NodeBackup, VolumeBackup
-from skiff.backup.repository import Backups
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
-from skiff.storage import drain, transfer
-from skiff.storage.agent.delta_messages import Outcome
-from skiff.storage.agent.volumes import Inventory
-from skiff.storage.cluster import Cluster, Volume
-from skiff.storage.preparation import Preparation
+from skiff.operations.cluster import Cluster, Volume
+from skiff.repository import manifests
+from skiff.repository.catalog import RUN_TAG, VOLUME_TAG, Consistency, NodeBackup, VolumeBackup
+from skiff.repository.repository import Backups
+from skiff.volumes import drain, transfer
+from skiff.volumes.agent.delta_messages import Outcome
+from skiff.volumes.agent.volumes import Inventory
+from skiff.volumes.preparation import Preparation
 from tests.unit.skiff.backup_model.fakes import MemoryApi, MemoryRestic, Storage, Time
 from tests.unit.skiff.backup_model.model import Copy, History
 

@@ -15,28 +15,31 @@ from msgspec.structs import replace
 from component_base.clock_steps import DEFAULT_DELAY
 from contracts import storage_operations as api
 from contracts.volumes import VOLUMES
-from skiff.backup import (
-    copy_choice,
-    credentials,
-    namespace_restore_plan,
-    readers,
-    repository,
-    repository_check,
-    restore,
-    restore_source,
-    worker_passwords,
-)
-from skiff.backup.namespace_restore_plan import SavedObject
-from skiff.backup.repository import Backups
-from skiff.backup.restic import RepositoryAccess
-from skiff.backup.restore_context import RestoreContext, RestoreOptions, SavedVolume
-from skiff.backup.retention import RetentionPolicy
+from skiff.backup import cluster_backup, schedule
+from skiff.backup.node_parts import Part, PartWriter
 from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.storage import claim_restore, cluster_backup, node_loss, repository_lease, schedule, transfer
-from skiff.storage.cluster import Volume
-from skiff.storage.node_parts import Part, PartWriter
-from skiff.storage.placement import Placement
+from skiff.operations.cluster import Volume
+from skiff.repository import (
+    credentials,
+    readers,
+    recovery_choice,
+    repository,
+    repository_check,
+    repository_lease,
+    worker_passwords,
+)
+from skiff.repository.repository import Backups
+from skiff.repository.restic import RepositoryAccess
+from skiff.repository.retention import RetentionPolicy
+from skiff.restore import restore_source
+from skiff.restore.namespace import namespace_restore_plan
+from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.restore.node import node_restore
+from skiff.restore.pvc import claim_restore
+from skiff.restore.restore_context import RestoreContext, RestoreOptions, SavedVolume
+from skiff.volumes import node_loss, transfer
+from skiff.volumes.placement import Placement
 from tests.unit.skiff.backup_model.cluster import CONTROL_PLANE, NODES, WORKERS, SimulatedCluster, returning
 from tests.unit.skiff.backup_model.fakes import MemoryRestic, Storage, Time
 from tests.unit.skiff.backup_model.model import Policy
@@ -72,7 +75,7 @@ def isolate(patches: pytest.MonkeyPatch, storage: Storage, time: Time) -> None:
         (repository_check, "last_sequence", lambda layout: sequences.get(layout, 0)),
         (worker_passwords, "derive", lambda _, node: f"{worker_passwords._PREFIX}{node}:{'0' * 64}"),
         (node_state, "load", lambda layout: SimpleNamespace(cluster_id=layout.state.name, incarnation="")),
-        (restore, "current_settings", lambda _: SimpleNamespace(node_name=CONTROL_PLANE)),
+        (node_restore, "current_settings", lambda _: SimpleNamespace(node_name=CONTROL_PLANE)),
         (credentials, "repositories", lambda _: {str(access): access for access in REPOSITORIES.values()}),
         (repository_lease, "hold", lambda cluster, writer, work: work()),
         (repository_lease, "expiry_wait", lambda _: time.history.expiry_wait(DEFAULT_DELAY)),
@@ -142,25 +145,25 @@ async def back_up(
 
 @dataclass
 class Plan:
-    choice: copy_choice.Choice
+    choice: recovery_choice.Choice
     #: The volume that gets the data.
     volume: str
     execute: Callable[[], Any]
 
 
-def _recording(choices: list[copy_choice.Choice]) -> Any:
-    choose = copy_choice.choose
+def _recording(choices: list[recovery_choice.Choice]) -> Any:
+    choose = recovery_choice.choose
 
-    def record(*arguments: Any, **keywords: Any) -> copy_choice.Choice:
+    def record(*arguments: Any, **keywords: Any) -> recovery_choice.Choice:
         choices.append(choose(*arguments, **keywords))
         return choices[-1]
 
-    return patch.object(copy_choice, "choose", record)
+    return patch.object(recovery_choice, "choose", record)
 
 
 async def plan_failover(cluster: SimulatedCluster, backups: Backups, volume: Volume, use: str = "") -> Plan:
     """`skiff volumes failover`. Raises CommandError."""
-    choices: list[copy_choice.Choice] = []
+    choices: list[recovery_choice.Choice] = []
     with _recording(choices):
         recovery = await node_loss.plan_recovery(cluster, [volume], backups, "", requested=use)
     assert str(choices[-1]) in recovery.description
@@ -187,7 +190,7 @@ async def plan_restore(cluster: SimulatedCluster, backups: Backups, claim: str, 
     context.cluster_volumes = [SavedVolume(*(SavedObject(namespace_restore_plan.VOLUMES, body) for body in bodies))]
     command = claim_restore._ClaimRestore(cluster, context)
     [target] = await command.locate_all()
-    choices: list[copy_choice.Choice] = []
+    choices: list[recovery_choice.Choice] = []
     with _recording(choices):
         claim_restore._plan(context, [target])
     if target.error:

@@ -11,8 +11,8 @@ import msgspec
 
 from apimachinery import Obj, timestamps
 from component_base.clock_steps import DEFAULT_DELAY, ClockHistory, Reading
-from skiff.backup.restic import RepositoryAccess
-from skiff.backup.restic_output import Damage
+from skiff.repository.restic import RepositoryAccess
+from skiff.repository.restic_output import Damage
 
 
 class Time:

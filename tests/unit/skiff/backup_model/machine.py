@@ -16,11 +16,11 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from contracts.backup_manifests import MANIFESTS
 from contracts.storage_operations import SCHEDULES, TransferSpec
 from contracts.volume_records import LIVE, TRUNK
-from skiff.backup.repository import Backups
-from skiff.backup.restore_context import RestoreOptions
 from skiff.errors import CommandError
-from skiff.storage import backup_deletion
-from skiff.storage.volume_backups import open_backups, recorded_replica
+from skiff.repository import backup_deletion
+from skiff.repository.repository import Backups
+from skiff.repository.volume_backups import open_backups, recorded_replica
+from skiff.restore.restore_context import RestoreOptions
 from tests.unit.skiff.backup_model import commands, model
 from tests.unit.skiff.backup_model.cluster import NODES, WORKERS, SimulatedCluster
 from tests.unit.skiff.backup_model.commands import CRASHES, REPOSITORIES, KilledError, Plan

@@ -8,9 +8,10 @@ import pytest
 from hypothesis import Phase, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from skiff.backup import copy_choice
-from skiff.backup.copy_choice import Candidate
-from skiff.storage import claim_restore, transfer
+from skiff.repository import recovery_choice
+from skiff.repository.recovery_choice import Candidate
+from skiff.restore.pvc import claim_restore
+from skiff.volumes import transfer
 from tests.unit.skiff.backup_model.machine import BackupMachine
 
 pytestmark = pytest.mark.slow
@@ -32,19 +33,19 @@ def test_long_histories_agree_with_the_model() -> None:
 
 
 def prefer_a_torn_backup_to_a_replica(patches: pytest.MonkeyPatch) -> None:
-    best = copy_choice._best
+    best = recovery_choice._best
 
     def newest(history: list[Candidate]) -> Candidate:
         chosen = best(history)
         return chosen if history[0].unavailable or history[0].is_legacy else history[0]
 
-    patches.setattr(copy_choice, "_best", newest)
+    patches.setattr(recovery_choice, "_best", newest)
 
 
 def ignore_backups_of_old_generations(patches: pytest.MonkeyPatch) -> None:
     choose = claim_restore._choose
 
-    def choose_recent(context: Any, target: Any) -> copy_choice.Choice | None:
+    def choose_recent(context: Any, target: Any) -> recovery_choice.Choice | None:
         choice, oldest = choose(context, target), target.volume.record.generation - transfer.MAX_HISTORY
         if choice and context.options.snapshot and choice.chosen.generation < oldest:
             for copy in choice.newer:
@@ -56,22 +57,22 @@ def ignore_backups_of_old_generations(patches: pytest.MonkeyPatch) -> None:
 
 
 def order_backups_by_the_clock(patches: pytest.MonkeyPatch) -> None:
-    newest_first = copy_choice._newest_first
+    newest_first = recovery_choice._newest_first
 
     def by_date(candidates: list[Candidate]) -> list[Candidate]:
         backups = iter(sorted((copy for copy in candidates if copy.entries), key=lambda copy: -copy.time))
         return [next(backups) if copy.entries else copy for copy in newest_first(candidates)]
 
-    patches.setattr(copy_choice, "_newest_first", by_date)
+    patches.setattr(recovery_choice, "_newest_first", by_date)
 
 
 def ignore_the_earlier_volumes_of_a_claim(patches: pytest.MonkeyPatch) -> None:
-    patches.setattr(copy_choice, "_is_settled", lambda other, own: bool(own))
+    patches.setattr(recovery_choice, "_is_settled", lambda other, own: bool(own))
 
 
 def take_a_tree_for_a_line(patches: pytest.MonkeyPatch) -> None:
-    choose = copy_choice.choose
-    patches.setattr(copy_choice, "choose", lambda *arguments: choose(*arguments[:4]))
+    choose = recovery_choice.choose
+    patches.setattr(recovery_choice, "choose", lambda *arguments: choose(*arguments[:4]))
     # It also causes needless questions and other lesser findings, which must not end the search.
     for check in ("check_refusal", "judge"):
         patches.setattr(BackupMachine, check, lambda *_: None)

@@ -7,9 +7,9 @@ from operator import methodcaller
 import pytest
 
 from contracts.backup_manifests import Manifest
-from skiff.backup import records, retention
-from skiff.backup.namespace_restore_plan import ROLLBACK_QUOTA
-from skiff.backup.rollback_progress import PROGRESS
+from skiff.repository import records, retention
+from skiff.repository.rollback_progress import PROGRESS
+from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA
 from tests.unit.skiff.backup_model import commands
 from tests.unit.skiff.backup_model.machine import CLAIMS, BackupMachine
 from tests.unit.skiff.backup_model.model import DAY, Policy

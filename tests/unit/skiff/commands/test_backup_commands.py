@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from skiff.backup import inventory
-from skiff.backup.catalog import NodeBackup
-from skiff.backup.restic import ResticError
+from skiff.backup.agent_service import NodeBackups
 from skiff.errors import CommandError
-from skiff.storage.agent.backups import NodeBackups
+from skiff.operations import inventory
+from skiff.repository.catalog import NodeBackup
+from skiff.repository.restic import ResticError
 from tests.unit.skiff.backup.fakes import FakeNode
 
 

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 from skiff.__main__ import root
 from skiff.commands import join, up
 from skiff.commands.config_file import saved_settings, schema
+from skiff.lifecycle import startup
 from skiff.node.config import settings
 from skiff.node.config.backup_schedule import ScheduleChange
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import cidr_conflicts, directories, node_ip, preflight
-from skiff.node.phases import startup
 from skiff.pki.preset_tokens import ServerToken
 
 TOKEN = ServerToken.generate()

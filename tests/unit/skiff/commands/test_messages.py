@@ -16,9 +16,9 @@ from skiff.__main__ import root
 from skiff.commands.token import parse_duration_flag
 from skiff.ctl.__main__ import root as ctl
 from skiff.errors import CommandError
+from skiff.health.report import UNKNOWN_LEADER, ComponentLeader
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader
 from skiff.node.host import preflight
 from skiff.node.supervisor import status
 
@@ -134,8 +134,8 @@ def test_stopped_node_shows_only_remote_leaders(
         for leader in (ComponentLeader("etcd", UNKNOWN_LEADER, "Connect call failed"), *known):
             yield leader
 
-    monkeypatch.setattr("skiff.node.health.datastore.check_datastore", find)
-    monkeypatch.setattr("skiff.node.health.api.check_leaders", find)
+    monkeypatch.setattr("skiff.health.datastore.check_datastore", find)
+    monkeypatch.setattr("skiff.health.api.check_leaders", find)
     layout = Layout.of(tmp_path)
     layout.run.mkdir(parents=True)
     settings.save(layout.settings, ClusterSettings(node_name="n1", node_ip="10.0.0.1", store_members=("https://m2",)))

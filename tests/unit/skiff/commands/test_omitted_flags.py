@@ -9,10 +9,10 @@ from msgspec.structs import asdict, replace
 
 from skiff.commands import ingress_options
 from skiff.commands.config_file import saved_settings, schema
+from skiff.lifecycle import startup
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings
 from skiff.node.membership import pod_network
-from skiff.node.phases import startup
 from skiff.pki import certificates
 from skiff.pki.preset_tokens import ServerToken
 from tests.unit.skiff.commands.test_config_file import Node

@@ -8,10 +8,10 @@ import pytest
 from apimachinery.quantity import Quantity
 from contracts import system_oom
 from kubelet.settings import flags, from_flags
+from skiff.health import memory
 from skiff.node.addons.bootstrap_manifests import cluster_settings
 from skiff.node.config import component_processes, reserved_memory, rootless, settings
 from skiff.node.config.settings import ClusterSettings
-from skiff.node.health import memory
 from skiff.node.host.preflight import Finding
 from skiff.node.membership.token_discovery import worker_settings
 from tests.support.manual_clock import ManualClock

@@ -23,18 +23,17 @@ from contracts.maintenance import PATH, MaintenanceSpec, MaintenanceType
 from contracts.storage_operations import HEARTBEAT_SECONDS
 from kubeclient.rest import JSON_PATCH
 from skiff.errors import CommandError
-from skiff.maintenance import coordinator, submission
+from skiff.maintenance import execution, maintenance_job, submission
+from skiff.maintenance.agent_service import NodeMaintenance
+from skiff.maintenance.maintenance_job import Job
 from skiff.maintenance.plan import Plan
 from skiff.node.config.settings import Layout
 from skiff.node.host import package_files
-from skiff.storage.agent import maintenance_job
-from skiff.storage.agent.maintenance import NodeMaintenance
-from skiff.storage.agent.maintenance_job import Job
-from skiff.storage.agent_client import AgentError
-from skiff.storage.cluster import NODES, Cluster
+from skiff.operations.agent_client import AgentError
+from skiff.operations.cluster import NODES, Cluster
 from tests.support.storage_agents import StorageHost
 from tests.unit.skiff.maintenance import objects
-from tests.unit.skiff.storage.fake_cluster import KilledError
+from tests.unit.skiff.volumes.fake_cluster import KilledError
 
 PODS = "/api/v1/pods"
 #: A pod takes longer to start than a node has to stay healthy.
@@ -92,9 +91,9 @@ class FakeCluster(Cluster):
             "skiff.node.supervisor.launch.start_detached": lambda layout, argv, _: maintenance_job.run(
                 layout, argv[-1]
             ),
-            "skiff.storage.agent.maintenance_job.is_node_ready": lambda _: True,
-            "skiff.storage.agent.maintenance_job.running_interpreters": lambda _: {self.pythons[self._host]},
-            "skiff.storage.agent.maintenance_job._run_upgrade": self._upgrade,
+            "skiff.maintenance.maintenance_job.is_node_ready": lambda _: True,
+            "skiff.maintenance.maintenance_job.running_interpreters": lambda _: {self.pythons[self._host]},
+            "skiff.maintenance.maintenance_job._run_upgrade": self._upgrade,
             "skiff.maintenance.cluster_access.control_plane_problem": lambda _: asyncio.sleep(0, ""),
             "skiff.backup.datastore.save": lambda _config, _layout, file, _report: file.touch(),
             "asyncio.to_thread": lambda function, *arguments: asyncio.sleep(0, function(*arguments)),
@@ -121,7 +120,7 @@ class FakeCluster(Cluster):
         try:
             if self.status["phase"] == "Running":
                 self.status["coordinator"] = f"a/{self.time}"
-                await coordinator.coordinate(self, self.objects[PATH])
+                await execution.coordinate(self, self.objects[PATH])
         except KilledError:
             for task in asyncio.all_tasks() - {asyncio.current_task()}:
                 task.cancel()

@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from contracts.maintenance import PATH
+from skiff.maintenance.agent_service import MaintenanceGrant, NodeMaintenance, Verb
 from skiff.maintenance.cluster_access import sign_grant
-from skiff.maintenance.coordinator import UNSIGNED
+from skiff.maintenance.execution import UNSIGNED
+from skiff.maintenance.maintenance_job import Job
 from skiff.maintenance.steps import MaintenanceCheckpoint
+from skiff.operations.agent_client import AgentError
 from skiff.pki import rotation_record
-from skiff.storage.agent.maintenance import MaintenanceGrant, NodeMaintenance, Verb
-from skiff.storage.agent.maintenance_job import Job
-from skiff.storage.agent_client import AgentError
 from tests.unit.skiff.maintenance.fake_cluster import FakeCluster, write_ca
 
 
@@ -24,7 +24,7 @@ async def test_a_flawed_grant_is_denied(
     await fake.submit("Reboot")
     write_ca(fake.layouts["c"])
     if flaw == "late":
-        monkeypatch.setattr("skiff.storage.agent.maintenance.CALL_SECONDS", -1)
+        monkeypatch.setattr("skiff.maintenance.agent_service.CALL_SECONDS", -1)
     async with fake.agent("b") as agent, fake.agent("b") as other:
         nonce = "" if flaw == "no challenge" else await agent.call(NodeMaintenance.challenge)
         grant = MaintenanceGrant("b", nonce, verb, "uid", Job("Upgrade", "2", fake.package))

@@ -9,8 +9,8 @@ import pytest
 from contracts.maintenance import PATH, ClusterMaintenance, MaintenanceType
 from skiff.alerts import aggregation
 from skiff.errors import CommandError
-from skiff.node.health import maintenance
-from skiff.storage.agent.maintenance_job import Job, JobRecord, JobState, JobStore
+from skiff.health import maintenance
+from skiff.maintenance.maintenance_job import Job, JobRecord, JobState, JobStore
 from tests.unit.skiff.maintenance import objects
 from tests.unit.skiff.maintenance.fake_cluster import FakeCluster
 

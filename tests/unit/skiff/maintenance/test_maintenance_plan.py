@@ -7,12 +7,12 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from contracts.maintenance import MaintenanceSpec
+from skiff.maintenance.agent_service import HostFacts, JobReport
+from skiff.maintenance.maintenance_job import JobState
 from skiff.maintenance.plan import ControlPlane, Plan, make_plan
 from skiff.maintenance.snapshot import Snapshot
 from skiff.maintenance.steps import Decision, MaintenanceCheckpoint, StartJob, Step, Wait, decide
 from skiff.node.host.package_files import Package
-from skiff.storage.agent.maintenance import HostFacts, JobReport
-from skiff.storage.agent.maintenance_job import JobState
 from tests.unit.skiff.backup.fakes import persistent_volume
 from tests.unit.skiff.maintenance.objects import HOST_DATA, budget, controller, node, pod, set_ready
 

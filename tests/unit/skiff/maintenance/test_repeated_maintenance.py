@@ -10,8 +10,8 @@ from contracts.maintenance import PATH, ClusterMaintenance, MaintenanceSpec
 from skiff.commands import maintenance, upgrade
 from skiff.errors import CommandError
 from skiff.maintenance import submission
+from skiff.maintenance.agent_service import NodeMaintenance
 from skiff.node.config.settings import ClusterSettings
-from skiff.storage.agent.maintenance import NodeMaintenance
 from tests.unit.skiff.maintenance.fake_cluster import FakeCluster
 
 
@@ -35,7 +35,7 @@ async def test_a_running_reboot_does_not_count_for_a_node_that_it_has_passed(
     await fake.submit("Reboot")
     fake.status["finishedNodes"] = 1
     run = Mock(side_effect=[msgspec.convert(fake.objects[PATH], ClusterMaintenance), await fake.nodes(), None])
-    monkeypatch.setattr("skiff.storage.cluster.run", run)
+    monkeypatch.setattr("skiff.operations.cluster.run", run)
     monkeypatch.setattr("skiff.node.host.preflight.require_root", Mock())
     monkeypatch.setattr(maintenance, "require_control_plane", lambda _: (fake.layout, None))
     with nullcontext() if is_followed else pytest.raises(SystemExit, match="1"):
@@ -49,7 +49,7 @@ async def test_a_node_is_upgraded_only_after_the_last_step(fake: FakeCluster, mo
         monkeypatch.setattr(upgrade, module, steps)
     monkeypatch.setattr(upgrade, "NodeUpgrade", lambda *_: steps)
     monkeypatch.setattr("skiff.node.membership.node_versions.running_version", lambda _: "2")
-    monkeypatch.setattr("skiff.storage.agent.maintenance.source_hash", lambda: "2")
+    monkeypatch.setattr("skiff.maintenance.agent_service.source_hash", lambda: "2")
     node = ClusterSettings(node_name="a", node_ip="192.0.2.1")
     agent = NodeMaintenance(Mock(layout=fake.layout))
     with pytest.raises(CommandError, match="interrupted"):

@@ -15,21 +15,20 @@ from contracts import problems
 from contracts.maintenance import MaintenanceSpec
 from contracts.storage_operations import SHARED_WITH_ANNOTATION
 from skiff.__main__ import root
-from skiff.backup.restic import RepositoryAccess
 from skiff.commands import up, upgrade
 from skiff.compose.documents import SERVICE_LABEL
 from skiff.compose.storage import IMAGE_VOLUMES_ANNOTATION
 from skiff.errors import CommandError
-from skiff.maintenance import cluster_access, submission, upgrade_checks
+from skiff.health import version_skew
+from skiff.lifecycle import startup
+from skiff.maintenance import agent_service, cluster_access, submission, upgrade_checks
 from skiff.maintenance.plan import Plan
 from skiff.node import workflow
 from skiff.node.config.oldest_version import COMMIT, SOURCE_HASHES
-from skiff.node.health import version_skew
 from skiff.node.host import preflight, storage_checks
 from skiff.node.membership import node_versions
-from skiff.node.phases import startup
 from skiff.node.supervisor import launch
-from skiff.storage.agent import maintenance
+from skiff.repository.restic import RepositoryAccess
 from tests.unit.skiff.backup.fakes import FakeNode
 
 RUNNING = "0123456789ab"
@@ -202,8 +201,8 @@ async def test_an_upgrade_of_all_nodes_is_rejected_but_no_reboot(
     [obstacle] = (await submission.read_plan(MaintenanceSpec("Upgrade", ()), (), site.cluster)).obstacles
     assert "volumes: db" in obstacle
 
-    monkeypatch.setattr("skiff.storage.agent.maintenance_job.is_node_ready", lambda _: True)
-    agent = maintenance.NodeMaintenance(Mock(layout=site.layouts["w"]))
+    monkeypatch.setattr("skiff.maintenance.maintenance_job.is_node_ready", lambda _: True)
+    agent = agent_service.NodeMaintenance(Mock(layout=site.layouts["w"]))
     assert agent.inspect("Upgrade").obstacle == ""
     site.layouts["w"].backup_repository.write_text("{}")
     assert "backup-repository.json" in agent.inspect("Upgrade").obstacle

@@ -9,10 +9,10 @@ import pytest
 from contracts.local_path_volumes import PROVISIONER
 from contracts.routes import INGRESS_CONTROLLER
 from skiff.errors import CommandError
+from skiff.lifecycle import addon_changes
 from skiff.node.addons.class_addons import CLASS_ADDONS
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.phases import addon_changes
 from skiff.node.supervisor import addon_watch
 from skiff.pki import config_maps
 from tests.unit.kubeclient.memory_api import MemoryApi

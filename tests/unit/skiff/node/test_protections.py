@@ -12,11 +12,11 @@ from skiff.__main__ import root
 from skiff.commands.up import start
 from skiff.commands.upgrade import upgrade_node
 from skiff.errors import CommandError
+from skiff.lifecycle import startup
+from skiff.lifecycle.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.config import protections, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import directories, preflight
-from skiff.node.phases import startup
-from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.supervisor import addon_watch
 from skiff.pki import encryption, incarnation, revocation
 from tests.unit.kubeclient.memory_api import MemoryApi

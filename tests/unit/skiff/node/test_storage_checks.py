@@ -16,11 +16,11 @@ from component_base import mount_table
 from skiff.commands.conventions import STATE_DIR
 from skiff.commands.down import deletion_summary
 from skiff.errors import CommandError
+from skiff.health import local
+from skiff.lifecycle import startup, teardown
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import local
 from skiff.node.host import created_resources, mounts, node_file_removal, storage_checks
-from skiff.node.phases import startup, teardown
 from skiff.node.supervisor import status
 
 NODE = ClusterSettings(node_name="a", node_ip="192.0.2.1")

@@ -20,10 +20,10 @@ from component_base.tasks import spawn
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.errors import CommandError
+from skiff.lifecycle import startup
 from skiff.node.config import component_processes
 from skiff.node.config.component_processes import ComponentProcess, Probe
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.phases import startup
 from skiff.node.supervisor import launch, log_rotation, status
 from skiff.node.supervisor.daemon import Supervisor, backoff_seconds, exec_next_supervisor
 from tests.support.full_disk import no_space_for

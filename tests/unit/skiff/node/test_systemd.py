@@ -14,10 +14,10 @@ from unittest.mock import Mock
 import pytest
 
 from skiff.errors import CommandError
+from skiff.lifecycle import teardown
 from skiff.node import workflow
 from skiff.node.config.settings import Layout
 from skiff.node.host import systemd
-from skiff.node.phases import teardown
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not installed")

@@ -8,8 +8,8 @@ import pytest
 
 from component_base.pki import CertificateAuthority, days_until_expiry
 from skiff.errors import CommandError
+from skiff.health import local
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.health import local
 from skiff.pki import certificates, external_etcd
 from tests.support.manual_clock import ManualClock
 

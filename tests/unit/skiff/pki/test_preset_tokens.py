@@ -10,9 +10,9 @@ import pytest
 
 from component_base.pki import CertificateAuthority, CertificateUsage, spki_hash
 from skiff.errors import CommandError
+from skiff.lifecycle.join import JoinOptions, await_server
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.phases.join import JoinOptions, await_server
 from skiff.pki import preset_tokens
 from skiff.pki.preset_tokens import ServerToken
 from tests.support.quick_clock import QuickClock

@@ -1,0 +1,259 @@
+"""Restores directories of this host from a backup, and keeps what they had. Functions raise CommandError or OSError.
+
+The download goes into a private directory next to the target, or inside it if the target is a mount point. Then the
+target's entries move into that directory, and the new ones take their place. The target itself stays, with its
+excluded directories, since it may be a mount point or somebody's working directory. Everything is reached by
+descriptor, since other users may own the parents.
+"""
+
+import errno
+import os
+import shutil
+import stat
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from enum import Enum
+from functools import partial
+from itertools import permutations
+from pathlib import Path
+
+import msgspec
+
+from component_base import xattrs
+from component_base.clock import SystemClock
+from component_base.durability import sync_filesystem
+from component_base.safe_paths import is_mount_point, pinned_directory, private_directory, remove_tree, walk_tree
+from contracts.storage_operations import HostPath
+from skiff.backup import coverage, exclusions, host_paths
+from skiff.backup.capture.scan import walk
+from skiff.errors import CommandError
+from skiff.node.config import settings
+from skiff.node.config.settings import Layout
+from skiff.node.host import mounts
+from skiff.operations import inventory
+from skiff.repository import file_destination
+from skiff.repository.catalog import VolumeBackup
+from skiff.repository.disk_reserve import NoSpaceError
+from skiff.repository.restic import Restic
+from skiff.volumes import volume_data
+
+#: Begins the name of the directory that has a download, and afterwards what that has replaced.
+KEPT = ".skiff-replaced-"
+_DOWNLOAD, _FILES = "download", "files"
+
+
+class Request(msgspec.Struct, frozen=True):
+    #: The directory's name in the backup.
+    name: str
+    saved: VolumeBackup
+    #: Its `mounts` must be mounted, and it may lead through links only to its `realPath`.
+    target: HostPath
+    #: Whether missing parents are created, as for the original path on a new host.
+    creates_parents: bool = False
+    #: Whether another node, a worker, has written the backup.
+    is_untrusted: bool = False
+
+
+class Content(Enum):
+    MISSING = "missing"
+    #: It has at most directories, such as those that the kubelet creates for a pod's volumes.
+    EMPTY = "empty"
+    FILES = "files"
+
+
+def check(layout: Layout, request: Request) -> Content:
+    """Fails unless the target can be restored once no pod uses it. Returns what it has now."""
+    target, real = request.target, Path(os.path.realpath(request.target.path))
+    file_destination.require_mounts(Path(target.path), frozenset())
+    try:
+        file_destination.require_mounts(real, frozenset(target.mounts))
+    except CommandError as error:
+        raise CommandError(f"{error} with --as. If this host has no such disk, pass --accept-other-disk") from error
+    if str(real) not in (target.path, target.real):
+        raise CommandError(f"{target.path} leads to {real}; to restore there, pass that path with --as")
+    host_paths.check_allowed(layout, real)
+    if inner := host_paths.submounts(real, request.saved.excluded):
+        raise CommandError(f"{inner[0]} is a mount point, which cannot be moved; unmount it first")
+    if real.exists() and not real.is_dir():
+        raise CommandError(f"{real} is not a directory")
+    if not (request.creates_parents or real.parent.is_dir()):
+        raise CommandError(f"the directory {real.parent} does not exist")
+    if not real.exists():
+        return Content.MISSING
+    found = (info for name in _entries(real) for _, info in walk(real / name))
+    return Content.EMPTY if all(stat.S_ISDIR(info.st_mode) for info in found) else Content.FILES
+
+
+def restore(layout: Layout, restic: Restic, requests: Sequence[Request], report: Callable[[str], None]) -> None:
+    """Downloads all directories before it changes any, and undoes a failed exchange. Needs the node's backup lock."""
+    host_paths.unmount_leftovers(layout)
+    _check_links_exist([request.target for request in requests])
+    _check_unused(layout, requests)
+    for request in requests:
+        _remove_abandoned_downloads(request)
+    with ExitStack() as stack:
+        staged = [stack.enter_context(_download(layout, restic, request, report)) for request in requests]
+        _check_unused(layout, requests)  # again, since that may have taken hours
+        exchange = _Exchange(stack)
+        with exchange.undo:
+            for request, (target, work) in zip(requests, staged, strict=True):
+                if _entries(target):
+                    kept = work.resolve() / _FILES
+                    report(f"the files that {request.target} had move to {kept}, until you remove them")
+                exchange.replace(target, work / _DOWNLOAD / request.name, work / _FILES, request.saved.excluded)
+            exchange.undo.pop_all()
+        for request, (target, _) in zip(requests, staged, strict=True):
+            sync_filesystem(target)
+            report(f"{request.target} is restored")
+
+
+def _place_of_download(real: Path) -> Path:
+    """rename(2) crosses neither mounts nor btrfs subvolumes, each of which has its own device number."""
+    is_subvolume = real.exists() and real.stat().st_dev != real.parent.stat().st_dev
+    return real if is_subvolume or is_mount_point(real) else real.parent
+
+
+def _remove_abandoned_downloads(request: Request) -> None:
+    """Frees the space that a killed restore of this directory has taken. What that has replaced stays."""
+    for path in _place_of_download(Path(os.path.realpath(request.target.path))).glob(f"{KEPT}*"):
+        with suppress(OSError), pinned_directory("/", path.parts[1:]) as work:
+            info = work.stat()
+            is_ours = info.st_uid == os.geteuid() and not info.st_mode & 0o077
+            if is_ours and (work / _DOWNLOAD / request.name).exists():
+                remove_tree(work / _DOWNLOAD)
+
+
+@contextmanager
+def _download(
+    layout: Layout, restic: Restic, request: Request, report: Callable[[str], None]
+) -> Iterator[tuple[Path, Path]]:
+    """Yields the target, and the private directory with its new files."""
+    real = Path(os.path.realpath(request.target.path))
+    check(layout, request)
+    if str(real) not in (request.target.path, request.target.real):
+        raise CommandError(f"{request.target.path} was changed meanwhile")
+    name = f"{KEPT}{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%dT%H%M%S.%fZ}-{real.name[:50]}"
+    place = _place_of_download(real)
+    with pinned_directory("/", place.parts[1:], 0o755) as parent, private_directory(parent, name) as work:
+        try:
+            report(f"downloading {request.target}")
+            _extract(layout, restic, request, work)
+            if not (files := work / _DOWNLOAD / request.name).is_dir():
+                raise CommandError(f"the backup of {request.target} is not a directory")
+            if request.is_untrusted:
+                _drop_privileges(files)
+            sync_filesystem(work)
+            with pinned_directory(parent, real.relative_to(place).parts, 0o700) as target:
+                yield target, work
+        finally:
+            remove_tree(work / _DOWNLOAD)
+            for directory in (work / _FILES, parent / name):
+                with suppress(OSError):  # unless it has replaced files
+                    directory.rmdir()
+
+
+def _extract(layout: Layout, restic: Restic, request: Request, work: Path) -> None:
+    try:
+        os.removexattr(work, "system.posix_acl_default")  # the parent's owner has chosen it, and all files would get it
+    except OSError as error:
+        if error.errno not in (errno.ENODATA, errno.ENOTSUP):
+            raise
+    room = shutil.disk_usage(work).free
+    with host_paths.bind_mount(layout, work, request.name, read_only=False) as point:  # restic works by path
+        try:
+            unreadable = volume_data.extract(restic, request.saved, request.name, point / _DOWNLOAD, room)
+        except NoSpaceError as error:
+            reason = str(error).replace(str(point.resolve()), str(work.resolve().parent))
+            raise CommandError(f"{request.target} is not restored: {reason}") from error
+    if unreadable:
+        raise CommandError(f"{request.target} is not restored: {volume_data.describe_unreadable(unreadable)}")
+
+
+def _entries(directory: Path) -> set[str]:
+    return {name for name in os.listdir(directory) if name != "lost+found" and not name.startswith(KEPT)}
+
+
+class _Exchange:
+    """Replaces the entries of directories. `descriptors` must stay open for as long as `undo`."""
+
+    def __init__(self, descriptors: ExitStack) -> None:
+        self._descriptors = descriptors
+        self.undo = ExitStack()
+
+    def replace(self, target: Path, new: Path, kept: Path, excluded: Sequence[str]) -> None:
+        """Moves the entries of `target` to `kept`, and those of `new` to `target`. The `excluded` directories stay."""
+        kept.mkdir()
+        exclusions.copy_owner_and_mode(target, kept)
+        times, remaining = new.stat(), set()
+        for name in sorted(_entries(target)):
+            inner = [path.partition("/")[2] for path in excluded if path.partition("/")[0] == name]
+            is_displaced = os.path.lexists(new / name) and not stat.S_ISDIR((new / name).lstat().st_mode)
+            if not inner or is_displaced or not stat.S_ISDIR((target / name).lstat().st_mode):
+                self._move(target / name, kept / name)
+                continue
+            remaining.add(name)
+            if "" not in inner:
+                child = self._descriptors.enter_context(pinned_directory(target, [name]))
+                if not (new / name).exists():
+                    (new / name).mkdir()
+                    exclusions.copy_owner_and_mode(child, new / name)
+                self.replace(child, new / name, kept / name, inner)
+        # Before the files, which only their directory's mode may protect.
+        self.undo.callback(exclusions.copy_owner_and_mode, kept, target)
+        exclusions.copy_owner_and_mode(new, target)
+        for name in _entries(new) - remaining:
+            self._move(new / name, target / name)
+        for attribute in set(os.listxattr(new)) - {os.fsdecode(xattrs.SELINUX_LABEL)}:
+            os.setxattr(target, attribute, os.getxattr(new, attribute))
+        os.utime(target, ns=(times.st_atime_ns, times.st_mtime_ns))
+
+    def _move(self, source: Path, target: Path) -> None:
+        os.rename(source, target)
+        self.undo.callback(os.rename, target, source)
+
+
+def _drop_privileges(tree: Path) -> None:
+    """Unlike the volumes directory, a host's directories are open to its users."""
+    for parent, name in walk_tree(tree):
+        if parent is None:
+            return
+        info = os.lstat(name, dir_fd=parent)
+        if stat.S_ISBLK(info.st_mode) or stat.S_ISCHR(info.st_mode):
+            os.unlink(name, dir_fd=parent)
+        elif stat.S_ISREG(info.st_mode):
+            os.chown(name, info.st_uid, info.st_gid, dir_fd=parent)  # which clears its capabilities
+            os.chmod(name, info.st_mode & 0o777, dir_fd=parent)
+    raise CommandError("the download cannot be searched for set-user-ID files")
+
+
+def _with_real_path(mount: coverage.Mount) -> coverage.Mount:
+    real = Path(os.path.realpath(mount.source), os.path.relpath(mount.host_path, mount.source))
+    return replace(mount, host_path=str(real))
+
+
+def _check_links_exist(targets: Sequence[HostPath]) -> None:
+    """A directory that is restored in place of a lost link would be displaced when its parent brings that back."""
+    for inner, outer in permutations(targets, 2):
+        is_linked = outer.contains(inner.path) and not outer.contains(inner.real)
+        if is_linked and os.path.realpath(inner.path) != inner.real:
+            raise CommandError(f"{inner} was behind a symbolic link in {outer}; restore that directory alone first")
+
+
+def _check_unused(layout: Layout, requests: Sequence[Request]) -> None:
+    if not mounts.component_mounts(layout):  # then no pod runs, and the API need not either
+        return
+    config = settings.require(layout)
+    pods = inventory.call_api(config, layout, partial(inventory.list_active_node_pods, config.node_name))
+    volumes = coverage.by_claim(inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods)))
+    for request in requests:
+        directory = host_paths.Directory(request.target, request.saved.excluded)
+        for pod in pods:
+            namespace = pod["metadata"]["namespace"]
+            named = [mount for mount in coverage.mounts(namespace, pod["spec"], volumes) if mount.source]
+            if any(map(directory.is_needed_by, (*named, *map(_with_real_path, named)))):
+                raise CommandError(
+                    f"pod {namespace}/{pod['metadata']['name']} uses {request.target}; "
+                    "stop it and run this again, or use `skiff rollback`"
+                )

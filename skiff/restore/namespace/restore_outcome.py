@@ -1,0 +1,121 @@
+"""Checks that what ran at the time of a backup runs again after its restore."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from apimachinery import Obj
+from apimachinery.errors import tolerate
+from component_base.clock import Clock
+from component_base.logs import escape_control_chars
+from component_base.suggested_commands import shell_command
+from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
+from diagnostics.client import Reader
+from diagnostics.why.collector import diagnose
+from diagnostics.why.objects import field
+from diagnostics.why.text import join
+from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff import readiness
+from skiff.restore.namespace.namespace_restore_plan import CLAIMS, SCALED, SavedObject
+
+POLL_SECONDS, PROGRESS_SECONDS = 0.5, 15.0
+MAX_DIAGNOSED = 10
+
+
+def count_ready(resource: str, body: Obj) -> int:
+    """Returns how many pods of a workload are ready. For any other object, 1 if its status says that it works."""
+    conditions = field(body, "status.conditions")
+    true = (
+        [field(c, "type") for c in conditions if field(c, "status") == "True"] if isinstance(conditions, list) else []
+    )
+    if resource in SCALED:
+        return field(body, "status.readyReplicas", 0)
+    if resource == "daemonsets.apps":
+        return field(body, "status.numberReady", 0)
+    if resource == "jobs.batch":
+        return int(bool(field(body, "status.ready")) or "Complete" in true)
+    if resource == "services":
+        return int(bool(field(body, "status.loadBalancer.ingress")))
+    if resource in (CLAIMS, "pods") and field(body, "status.phase") in ("Bound", "Succeeded"):
+        return 1
+    return int("Ready" in true)
+
+
+def expected_counts(objects: Sequence[SavedObject]) -> dict[str, int]:
+    """Returns the `count_ready` of the namespaced objects that worked, by RESOURCE/NAME."""
+    return {str(saved): n for saved in objects if saved.namespace and (n := count_ready(saved.resource, saved.body))}
+
+
+def shortfall(saved: SavedObject, expected: int, live: Obj | None) -> str:
+    """Returns how an object works less than at the backup, or "". One that its owner has scaled down does not."""
+    if live is None:
+        return "" if field(saved.body, "spec.ttlSecondsAfterFinished") is not None else "does not exist"
+    if saved.resource in SCALED:
+        expected = min(expected, live["spec"].get("replicas", 1))
+    elif saved.resource == "daemonsets.apps":  # another cluster may have fewer nodes
+        expected = min(expected, field(live, "status.desiredNumberScheduled", 0) or 1)
+    elif saved.resource == "services" and live["spec"].get("type") != "LoadBalancer":
+        return ""
+    ready = count_ready(saved.resource, live)
+    if saved.resource in (*SCALED, "daemonsets.apps"):
+        return f"has {ready} of {expected} pods ready" if ready < expected else ""
+    return "" if ready else {CLAIMS: "is not bound", "services": "has no address"}.get(saved.resource, "is not ready")
+
+
+async def wait(
+    objects: Sequence[SavedObject],
+    expected: Mapping[str, int],
+    seconds: float,
+    clock: Clock,
+    report: Callable[[str], None],
+    client: RestClient,
+) -> list[str]:
+    """Waits for about `seconds` until the `expected_counts` are reached and stay so. Returns the problems."""
+    objects = [saved for saved in objects if str(saved) in expected]
+    if not objects:
+        return []
+    if not seconds:
+        report("warning: it was not checked whether the applications run")
+        return []
+    has_pods, next_report = any(saved.pod_spec for saved in objects), clock.monotonic()
+    watch = readiness.LastingReadiness(
+        next_report + (max(seconds, readiness.MIN_READY_SECONDS) if has_pods else seconds)
+    )
+    while True:
+        live = {str(saved): await client.find(saved.path) for saved in objects}
+        failing = {str(s): text for s in objects if (text := shortfall(s, expected[str(s)], live[str(s)]))}
+        pods = (await client.get(f"/api/v1/namespaces/{objects[0].namespace}/pods"))["items"]
+        watch.observe(now := clock.monotonic(), not failing, pods)
+        if watch.is_over or not (failing or has_pods):
+            break
+        if failing and now >= next_report:
+            report(f"waiting for {join(failing)}")
+            next_report = now + PROGRESS_SECONDS
+        await clock.sleep(POLL_SECONDS)
+    for saved in objects:
+        await _report_changes(saved, live[str(saved)] or {}, report, client)
+    hint = shell_command("skiffctl why -n", objects[0].namespace)
+    problems: list[str] = []
+    for name, text in failing.items():
+        cause = f"see `{hint}`"
+        if (body := live[name]) and len(problems) < MAX_DIAGNOSED:
+            diagnosis = await diagnose(Reader(client), body, clock.now(), probe=False)
+            cause = f"{escape_control_chars(diagnosis.summary)}; {cause}" if diagnosis.findings else cause
+        problems.append(f"{name} worked at the time of the backup, but {text}: {cause}")
+    if has_pods and not (failing or watch.has_lasted):
+        problems.append(f"the pods {readiness.describe_instability()}; see `{hint}`")
+    return problems
+
+
+async def _report_changes(saved: SavedObject, live: Obj, report: Callable[[str], None], client: RestClient) -> None:
+    if saved.resource in SCALED and field(live, "spec.replicas") == 0 and (count := field(saved.body, "spec.replicas")):
+        command = shell_command("kubectl scale -n", saved.namespace, saved, f"--replicas={count}")
+        report(f"warning: {saved} stays scaled down, as it was before the restore; `{command}` starts it")
+    preferred = field(live, "metadata.annotations", {}).get(PREFERRED_IPS_ANNOTATION)
+    if saved.resource == "services" and preferred and (addresses := load_balancer_ips(live)):
+        if set(addresses) != set(preferred.split(",")):
+            report(f"warning: {saved} has the address {join(addresses)}, since {preferred!r} is not free in the pool")
+        with tolerate(404):
+            await client.patch(saved.path, {"metadata": {"annotations": {PREFERRED_IPS_ANNOTATION: None}}}, MERGE_PATCH)
+
+
+def load_balancer_ips(service: Obj) -> list[str]:
+    return [entry["ip"] for entry in field(service, "status.loadBalancer.ingress", ()) if "ip" in entry]

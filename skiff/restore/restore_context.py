@@ -1,0 +1,137 @@
+"""The flags of `skiff restore`, and the state that its phases share."""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol
+
+from apimachinery import Obj
+from contracts.backup_manifests import Manifest, ManifestVolume
+from kubelet.volumes.local_path_store import ClaimRecord
+from skiff.node.config import node_state
+from skiff.node.config.settings import Layout
+from skiff.node.host import storage_checks
+from skiff.node.workflow import Reporter
+from skiff.operations.file_move_journal import Move
+from skiff.repository.catalog import NodeBackup
+from skiff.repository.repository import Backups
+from skiff.repository.restic import RepositoryAccess
+from skiff.restore.namespace.namespace_copy import CopyPlan
+from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.restore.node import node_restore
+
+
+class RestoreConfirmations(Protocol):
+    """Asks the user to confirm the destructive steps of `skiff restore`. Each method may exit the command."""
+
+    def replace_datastore(self, description: str) -> None: ...
+
+    def overwrite_volumes(self, claims: Sequence[str]) -> bool: ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class RestoreOptions:
+    """The flags of `skiff restore`. The backup is in either `file` or `repository`."""
+
+    file: Path | None = None
+    repository: RepositoryAccess | None = None
+    snapshot: str = ""
+    #: By NAMESPACE/PVC, the copy that the owner has chosen for it.
+    copies: Mapping[str, str] = field(default_factory=dict)
+    #: The node whose part of the backup is restored; by default this one.
+    node: str = ""
+    namespace: str = ""
+    #: The one PVC of the namespace to restore.
+    claim: str = ""
+    #: NAMESPACE, or with `claim` NAMESPACE/PVC.
+    new_name: str = ""
+    #: RESOURCE or RESOURCE/NAME of what the restore of a namespace would leave out.
+    include: Sequence[str] = field(default=(), repr=False)
+    #: The node for the volumes.
+    destination: str = ""
+    volumes_only: bool = False
+    #: NAMESPACE/PVC.
+    skip_volumes: Sequence[str] = ()
+    #: None without --overwrite-volumes or --keep-volumes.
+    overwrite: bool | None = field(default=None, repr=False)
+    node_ip: str = ""
+    volumes_dir: Path | None = None
+    restore_keys: bool = False
+    accept_namespace_labels: bool = False
+    #: How long to wait for what ran at the time of the backup, in seconds. With 0, that is not checked.
+    timeout: float = field(default=0.0, repr=False)
+
+    def requested_copy(self, claim: str) -> str:
+        return self.copies.get(claim, self.snapshot)
+
+
+@dataclass(frozen=True)
+class SavedVolume:
+    """A PersistentVolume of the backup, and the one that gets its data."""
+
+    source: SavedObject
+    target: SavedObject
+
+    @property
+    def claims(self) -> set[str]:
+        """Its NAMESPACE/PVC in the backup and in the cluster, which differ with --as."""
+        return {str(ClaimRecord.from_pv(volume.body)) for volume in (self.source, self.target)}
+
+
+@dataclass
+class RestoreContext:
+    """The state shared by the phases of `skiff restore`: the node's paths, the flags, and the results of earlier
+    phases.
+    """
+
+    layout: Layout
+    options: RestoreOptions
+    confirm: RestoreConfirmations
+    report: Reporter
+    #: Restores `cluster_volumes` through the nodes' agents.
+    restore_in_cluster: Callable[["RestoreContext"], None]
+    backups: Backups
+    #: Returns whether a host directory of the backup has files on its node.
+    has_host_files: Callable[["RestoreContext", ManifestVolume], bool] = lambda _context, _entry: False
+    cleanup: ExitStack = field(default_factory=ExitStack)
+    #: None for a backup file.
+    manifest: Manifest | None = None
+    #: Its part for this node. A backup file has no volumes.
+    source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
+    #: The worker that wrote the repository, unless it is this node. It may have forged all of it.
+    other_worker: str = ""
+    #: By volume, the backup from which this node restores it.
+    chosen: dict[str, Manifest] = field(default_factory=dict)
+    backup: node_restore.UnpackedBackup = field(init=False)
+    plan: node_restore.RestorePlan | None = None
+    #: See `namespace_restore.read`; and those that are created.
+    stored_objects: Sequence[SavedObject] = ()
+    objects: Sequence[SavedObject] = ()
+    #: Those that have to work afterwards if they did at the backup.
+    awaited: Sequence[SavedObject] = ()
+    #: Set if a namespace is restored under another name.
+    copy: CopyPlan | None = None
+    #: The volumes that this node restores by itself, and the others.
+    volumes: Sequence[str] = ()
+    cluster_volumes: Sequence[SavedVolume] = ()
+    #: With --volumes-only: the cluster's bound PersistentVolumes, from before the node was stopped.
+    bound_volumes: Sequence[Obj] = ()
+    #: The PVCs whose present data will be replaced.
+    overwritten: list[str] = field(default_factory=list)
+    #: The volumes that return from the trash, where they have newer data than the backup.
+    undeleted: Sequence[str] = ()
+    #: By volume, the moves that put its download into place; and all other moves.
+    downloads: dict[str, list[Move]] = field(default_factory=dict)
+    moves: list[Move] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+    @property
+    def is_same_cluster(self) -> bool:
+        return self.backup.summary.cluster_id == node_state.load(self.layout).cluster_id
+
+    @property
+    def volumes_directory(self) -> Path:
+        if self.plan is not None:
+            return Path(self.plan.config.volumes_dir or self.layout.default_volumes)
+        return storage_checks.volumes_directory(self.layout)

@@ -1,0 +1,567 @@
+"""The phases of `skiff restore`: for the whole node, for its volumes only, and for one namespace.
+
+Every list verifies, confirms and downloads before it changes anything.
+"""
+
+import asyncio
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from apimachinery import timestamps
+from component_base.clock import SystemClock
+from component_base.processes import read_text_or_empty
+from component_base.rpc import RpcError
+from component_base.suggested_commands import shell_command
+from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
+from contracts.volume_records import held_notice
+from etcd_raft.entry import is_snapshot
+from kubelet.volumes.local_path_store import (
+    DELETED,
+    REPLACED,
+    LocalPathVolumeStore,
+)
+from skiff.backup import exclusions, images
+from skiff.errors import CommandError
+from skiff.lifecycle import teardown
+from skiff.node import workflow
+from skiff.node.config import node_state, protections, settings
+from skiff.node.config.settings import Layout
+from skiff.node.host import node_file_removal, storage_checks
+from skiff.node.supervisor import launch
+from skiff.node.workflow import Phase, Reporter
+from skiff.operations import file_move_journal, inventory
+from skiff.operations.file_move_journal import FileMoveJournal, Move
+from skiff.pki import incarnation
+from skiff.repository import credentials, manifests, recovery_choice, worker_passwords
+from skiff.repository.catalog import CLUSTER_FILE, IMAGES, Consistency
+from skiff.repository.disk_reserve import DiskReserve
+from skiff.repository.repository import Backups
+from skiff.repository.restic import Restic, ResticError
+from skiff.restore import namespace_phases, record_check, restore_source
+from skiff.restore.node import etcd_snapshot, node_restore
+from skiff.restore.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions
+from skiff.volumes import volume_data
+
+COMMAND = "skiff restore"
+
+
+def run(
+    layout: Layout,
+    options: RestoreOptions,
+    confirm: RestoreConfirmations,
+    report: Reporter,
+    restore_in_cluster: Callable[[RestoreContext], None],
+    backups: Backups | None = None,
+    has_host_files: Callable[[RestoreContext, ManifestVolume], bool] = lambda _context, _entry: False,
+) -> list[str]:
+    """Completes an interrupted restore, then runs the requested one. Returns what could not be restored.
+
+    `backups` are by default those in the repository of the options.
+    """
+    storage_checks.check_mounts(layout)
+    storage_checks.check_not_deleting(layout)
+    protections.check(layout)
+    current = node_restore.current_settings(layout)
+    if current is not None and current.role == "worker" and options.repository:
+        if not worker_passwords.worker_name_from_password(
+            options.repository.password
+        ):  # it may take over another worker's volumes
+            worker_passwords.check_owner(options.repository.password, current.role, current.node_name)
+        options = replace(options, volumes_only=True)
+    has_source = options.file or options.repository
+    interrupted = file_move_journal.pending(layout)
+    if interrupted is not None:
+        if interrupted.command != COMMAND:
+            file_move_journal.check_finished(layout)
+        report("completing the interrupted restore")
+        _complete(layout, interrupted)
+        if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
+            return interrupted.problems
+        if not has_source:
+            return [
+                *interrupted.problems,
+                "the volumes are in place; repeat the original command with --keep-volumes to restore the rest",
+            ]
+    if not has_source:
+        raise CommandError("pass a backup file or --repository; `skiff backup list --files` shows the scheduled files")
+    backups = backups or Backups([options.repository] if options.repository else [], report)
+    phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
+    if options.namespace or options.volumes_only:
+        if options.node == settings.require(layout).node_name:
+            options = replace(options, node="")
+        phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
+        if options.node and restore_source.is_of_this_cluster(layout, backups, options.snapshot):
+            phases = OTHER_NODE_PHASES
+    node_file_removal.record_preexisting(layout)
+    context = RestoreContext(layout, options, confirm, report, restore_in_cluster, backups, has_host_files)
+    with context.cleanup:
+        context.cleanup.enter_context(node_restore.staging_directory(layout))
+        workflow.run(phases, context)
+    return context.problems
+
+
+def _select(context: RestoreContext) -> None:
+    manifest, node = restore_source.select(context)
+    context.manifest, context.source = manifest, manifests.node_part(manifest, node)
+    context.report(f"backup {manifest.short_id} of {timestamps.format(manifest.time)}, in {manifest.repository}")
+    if not context.options.snapshot:
+        context.problems += context.backups.repositories[manifest.repository].describe_unreadable()
+    for warning in context.backups.describe_missed(manifest.clusterId)[-3:]:
+        context.report(f"warning: {warning}")
+    if context.source.defects:
+        context.report(f"warning: this backup is marked {', '.join(sorted(context.source.defects))}")
+
+
+def _open(context: RestoreContext, manifest: Manifest, node: str) -> Restic:
+    access = context.backups.access(manifest, node)
+    # A node's own volumes may have taken the reserve before, and must be able to come back.
+    reserve = DiskReserve() if context.other_worker else None
+    cache = context.layout.restore_staging / f"cache-{access.digest}"
+    return Restic(access, cache, context.report, reserve=reserve, is_own=not context.other_worker)
+
+
+def _fetch(context: RestoreContext) -> None:
+    options = context.options
+    staging = context.layout.restore_staging
+    if options.repository is not None:
+        _select(context)
+        assert context.manifest is not None
+        owner, current = (
+            context.manifest.node(context.source.node).repository,
+            node_restore.current_settings(context.layout),
+        )
+        if owner and (current is None or (current.role, current.node_name) != ("worker", owner)):
+            context.other_worker = owner
+            # A loaded image takes the place of the registry's, for the pods of every namespace.
+            context.report(f"the images of worker {owner} are not restored on another node; build or load them again")
+        else:
+            _fetch_node_files(context, context.manifest)
+    if options.file and is_snapshot(options.file):
+        context.backup = etcd_snapshot.as_backup(options.file, context.layout, staging / "backup")
+        context.report("the etcd snapshot is undamaged, and of this cluster")
+    elif not options.volumes_only:
+        context.backup = node_restore.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
+        context.report("the backup's datastore and keys are undamaged")
+
+
+def _fetch_node_files(context: RestoreContext, manifest: Manifest) -> None:
+    source, staging = context.source, context.layout.restore_staging
+    restic = _open(context, manifest, source.node)
+    try:
+        if not context.options.volumes_only:
+            restic.restore(source.id, [CLUSTER_FILE], staging)
+    except ResticError as error:
+        earlier = restore_source.earlier_backup(context)
+        choice = f"--snapshot {earlier.short_id}" if earlier else "another backup"
+        raise CommandError(
+            f"{error}\nRestore {choice} instead. "
+            f"`--volumes-only --snapshot {manifest.short_id}` then restores the volumes of this one"
+        ) from error
+    try:
+        restic.restore(source.id, [IMAGES], staging)
+    except ResticError as error:
+        file_move_journal.remove(staging / IMAGES)
+        context.problems.append(f"the local images are not restored; build or load them again: {error}")
+
+
+def _prepare_datastore(context: RestoreContext) -> None:
+    layout = context.layout
+    options = context.options
+    summary = context.backup.summary
+    plan = node_restore.prepare(context.backup, layout, options.node_ip, options.restore_keys)
+    if options.volumes_dir is not None:
+        if layout.settings.exists() and options.volumes_dir != storage_checks.volumes_directory(layout):
+            raise CommandError(
+                "--volumes-dir is for a new host; `skiff volumes set-directory` relocates existing volumes"
+            )
+        volume_data.check_dedicated_volumes_dir(options.volumes_dir)
+        plan = replace(plan, config=msgspec.structs.replace(plan.config, volumes_dir=str(options.volumes_dir)))
+    elif plan.config.volumes_dir and not layout.settings.exists():
+        # On this host, the directory that the backup names may be somebody else's.
+        directory = Path(plan.config.volumes_dir)
+        if not (directory / storage_checks.VOLUMES_MARKER).exists():
+            volume_data.check_dedicated_volumes_dir(directory)
+        storage_checks.check_not_shared(directory)  # as on a NAS, where the copy would use the original's data
+    context.plan = plan
+    if node_restore.replaces_data(layout):
+        replaced = "datastore" if plan.keeps_keys else "datastore, keys and settings"
+        origin = "a backup" if plan.is_same_cluster else "a backup of ANOTHER cluster"
+        time = f" from {timestamps.format(summary.time)}" if summary.time else ""
+        context.confirm.replace_datastore(f"This stops the node and replaces its {replaced} with {origin}{time}.")
+        context.report(f"replaced files are moved to {plan.replaced_directory}")
+
+
+def _choose_volumes(context: RestoreContext) -> None:
+    source = context.source
+    options = context.options
+    names = source.volumes_in(options.namespace) if options.namespace else list(source.volumes)
+    node = (context.plan.config if context.plan else settings.require(context.layout)).node_name
+    is_same_cluster = context.plan is not None or source.cluster_id == node_state.load(context.layout).cluster_id
+    if source.node != node and is_same_cluster and not options.volumes_only:
+        names = []  # the backup of another control-plane node, to which its volumes are bound
+    in_cluster = {v.source.name: v.claims for v in context.cluster_volumes}
+    directories = [entry.label for entry in context.manifest.volumes if entry.hostPath] if context.manifest else []
+    for flag, given in (("--skip-volume", options.skip_volumes), ("--use", options.copies)):
+        if unknown := set(given).difference(source.volumes.values(), directories, *in_cluster.values()):
+            raise CommandError(f"{flag}: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
+    if options.claim or options.new_name:
+        names = []
+    names = [name for name in names if name not in in_cluster and source.volumes[name] not in options.skip_volumes]
+    existing = [name for name in names if _is_present(context, context.volumes_directory / name)]
+    if options.overwrite is False and (kept := options.copies.keys() & {source.volumes[name] for name in existing}):
+        raise CommandError(f"--use: PVC {min(kept)} has data, which --keep-volumes keeps; omit one flag")
+    names = _choose_copies(context, [name for name in names if name not in existing or options.overwrite is not False])
+    existing = [name for name in existing if name in names]
+    store = LocalPathVolumeStore(context.volumes_directory)
+    claims = [str(store.claim(name)) if context.other_worker else source.volumes[name] for name in existing]
+    if existing and context.confirm.overwrite_volumes(claims):
+        context.volumes = names
+        context.overwritten = claims
+    else:
+        context.volumes = [name for name in names if name not in existing]
+    for name in context.volumes if context.other_worker else ():
+        claim = store.claim(name)  # a deleted or lost volume has one, too
+        if (name in existing or claim.name) and not str(claim).startswith(f"{options.namespace}/"):
+            alternative = "--keep-volumes, or " if name in existing else ""
+            raise CommandError(
+                f"the backup of worker {context.other_worker} would overwrite this node's PVC {claim}; pass "
+                f"{alternative}--namespace with that PVC's namespace if its volume came from that worker"
+            )
+
+
+def _is_present(context: RestoreContext, entry: Path) -> bool:
+    """Returns whether an entry of the volumes directory exists, and is not a link into a pool that was lost."""
+    store = LocalPathVolumeStore(context.volumes_directory)
+    if not store.image_of(entry):
+        return os.path.lexists(entry)
+    config = context.plan.config if context.plan else settings.require(context.layout)
+    return config.pool_path(context.layout).exists() and store.has_data(entry)
+
+
+def _choose_copies(context: RestoreContext, names: Sequence[str]) -> list[str]:
+    """Returns the volumes that come from a backup, and describes each in `context.source`."""
+    store, stored, newer = LocalPathVolumeStore(context.volumes_directory), dict(context.source.stored), []
+    trash = [entry for entry in store.trashed() if _is_present(context, entry.path) and not context.other_worker]
+    for name in names:
+        own_trash = [] if os.path.lexists(store.directory / name) else trash
+        try:
+            choice = restore_source.choose_local(context, name, own_trash)
+        except recovery_choice.NoCopyError as error:
+            claim = context.source.volumes[name]
+            context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
+            continue
+        is_live = _is_present(context, store.directory / name)
+        has_data = is_live or any((entry.volume, entry.reason) == (name, DELETED) for entry in own_trash)
+        note = exclusions.describe_restore(choice.chosen.excluded, has_data)
+        context.report(f"PVC {context.source.volumes[name]}: {choice}{note}")
+        if choice.chosen.kind == recovery_choice.Kind.TRASH or (has_data and WHOLE_VOLUME in choice.chosen.excluded):
+            context.undeleted = [*context.undeleted, name]
+            continue
+        context.chosen[name] = context.backups.find(choice.chosen.name)
+        context.backups.register(context.chosen[name])  # its download may begin in hours
+        stored[name] = manifests.saved_data(choice.chosen.entries[0])
+        newer += [name] if any(copy.kind == recovery_choice.Kind.TRASH for copy in choice.newer) else []
+    context.source = msgspec.structs.replace(context.source, stored=stored)
+    context.undeleted = [*context.undeleted, *_prefer_trash(context, newer)]
+    return [name for name in context.chosen if name not in context.undeleted]
+
+
+def _prefer_trash(context: RestoreContext, newer: list[str]) -> list[str]:
+    """Returns the volumes that were deleted after their backup, unless the user wants the backup's data."""
+    store, options = LocalPathVolumeStore(context.volumes_directory), context.options
+    claims = [str(store.claim(name)) for name in newer]
+    if (
+        newer
+        and (options.overwrite or any(map(options.requested_copy, claims)))
+        and context.confirm.overwrite_volumes(claims)
+    ):
+        context.report(f"the newer data of {', '.join(claims)} stay in the trash; see `skiff volumes local`")
+        return []
+    for claim in claims:
+        context.report(
+            f"PVC {claim} returns from the trash, which is newer; --overwrite-volumes takes the backup's data"
+        )
+    return newer
+
+
+def _describe_flaw(context: RestoreContext, name: str) -> str:
+    if context.source.volume(name).is_excluded:
+        return f"PVC {context.source.volumes[name]} is empty, since it was excluded{_alternative(context, name)}"
+    flaw = context.source.volume(name).flaw
+    return flaw and f"PVC {context.source.volumes[name]} is marked {flaw} in this backup{_alternative(context, name)}"
+
+
+def _alternative(context: RestoreContext, name: str) -> str:
+    earlier = restore_source.earlier_backup(context, name)
+    if earlier is None:
+        return ""
+    return f"; `--snapshot {earlier.short_id}` takes its good backup from {timestamps.format(earlier.time)}"
+
+
+def _check_unused(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    for pod in inventory.call_api(config, context.layout, partial(inventory.list_active_node_pods, config.node_name)):
+        if used := set(inventory.pod_pvc_keys(pod)) & set(context.overwritten):
+            raise CommandError(f"pod {pod['metadata']['name']} uses PVC {min(used)}; scale it down and run this again")
+
+
+def _download(context: RestoreContext) -> None:
+    layout = context.layout
+    if context.manifest is None:
+        return
+    if context.volumes:
+        staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
+        context.downloads = {name: _download_volume(context, name, staging) for name in context.volumes}
+        _drop_failed_groups(context)
+    if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
+        file_move_journal.remove(layout.restored_images)
+        (layout.restore_staging / IMAGES).chmod(0o700)
+        context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
+
+
+def _drop_failed_groups(context: RestoreContext) -> None:
+    failed_groups = {context.source.volume(name).group for name, moves in context.downloads.items() if not moves} - {""}
+    for name, moves in context.downloads.items():
+        claim = context.source.volumes[name]
+        is_overwritten = os.path.lexists(context.volumes_directory / name)
+        if moves and is_overwritten and context.source.volume(name).group in failed_groups:
+            context.problems.append(
+                f"PVC {claim} keeps its present data, since another volume of its pod is not restored"
+            )
+            moves.clear()
+        if not moves and is_overwritten and claim in context.overwritten:
+            context.overwritten.remove(claim)
+
+
+def _download_volume(context: RestoreContext, name: str, staging: Path) -> list[Move]:
+    claim = context.source.volumes[name]
+    context.report(f"restoring PVC {claim} ({context.source.volume(name)})")
+    manifest = context.chosen[name]
+    restic = _open(context, manifest, next(volume.node for volume in manifest.volumes if volume.name == name))
+    source = msgspec.structs.replace(context.source, time=manifest.time_of(name))
+    if context.plan is not None and manifest is context.manifest:
+        # Volumes are read after the datastore, so the replicas in its records are older.
+        source = msgspec.structs.replace(source, time=max(source.time, context.backup.summary.time))
+    try:
+        store = LocalPathVolumeStore(context.volumes_directory)
+        if store.image_of(link := store.directory / name) and not _is_present(context, link):
+            store.delete(name, SystemClock().now(), REPLACED)
+        branch = restore_source.local_branch(context, name)
+        moves, lacking = volume_data.download(restic, source, name, staging, context.options.volumes_only, branch)
+    except (CommandError, OSError) as error:
+        restic.snapshots()  # ends the restore, before any change, if the whole repository is unavailable
+        context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
+        return []
+    if lacking:
+        context.problems.append(f"PVC {claim} is restored, but {lacking}{_alternative(context, name)}")
+    elif flaw := _describe_flaw(context, name):
+        context.problems.append(flaw)
+    return moves
+
+
+def _restore_in_cluster(context: RestoreContext) -> None:
+    if context.cluster_volumes:
+        context.restore_in_cluster(context)
+
+
+def _restore_other_node(context: RestoreContext) -> None:
+    _select(context)
+    context.restore_in_cluster(context)
+
+
+def _stop_node(context: RestoreContext) -> None:
+    context.backups.unregister()  # all is downloaded, and the API may stop with this node
+    if node_state.has_run(context.layout) and (context.plan or context.overwritten):
+        teardown.stop_node(context.layout, context.report)
+
+
+def _finish_downloads(context: RestoreContext) -> list[Move]:
+    """Adds the excluded directories, once the pods have stopped. Returns the moves of the complete volumes."""
+    store, source = LocalPathVolumeStore(context.volumes_directory), context.source
+    for name, moves in context.downloads.items():
+        if moves and (excluded := source.volume(name).excluded):
+            try:
+                volume_data.keep_excluded(store, name, store.directory / volume_data.STAGING / name, excluded)
+            except (CommandError, OSError) as error:
+                context.problems.append(f"PVC {source.volumes[name]} is not restored: {error}")
+                moves.clear()
+    _drop_failed_groups(context)
+    for name, moves in context.downloads.items():
+        if moves and source.volume(name).consistency != Consistency.CONSISTENT:
+            context.problems.append(held_notice(source.volumes[name]))
+    return [move for moves in context.downloads.values() for move in moves]
+
+
+def _check_excluded_can_stay(context: RestoreContext) -> None:
+    """A stopped node has no pool, from which the excluded directories of a `sized` volume could be copied."""
+    store = LocalPathVolumeStore(context.volumes_directory)
+    for name in (name for name in context.volumes if context.source.volume(name).excluded):
+        entries = [
+            store.directory / name,
+            *(e.path for e in store.trashed() if (e.volume, e.reason) == (name, DELETED)),
+        ]
+        if any(store.image_of(entry) and _is_present(context, entry) for entry in entries):
+            claim = context.source.volumes[name]
+            raise CommandError(
+                f"nothing was restored, since PVC {claim} would lose its excluded directories; pass "
+                f"`{shell_command('--skip-volume', claim)}`, and restore it with --pvc once the node runs"
+            )
+
+
+def _host_directories(context: RestoreContext) -> list[ManifestVolume]:
+    entries = [entry for entry in context.manifest.volumes if entry.hostPath] if context.manifest else []
+    return [e for e in entries if e.node == context.source.node and e.label not in context.options.skip_volumes]
+
+
+def _problems_if_interrupted(context: RestoreContext) -> list[str]:
+    """The command that completes a restore of the datastore runs none of the later phases."""
+    if not (context.plan and (entries := _host_directories(context))):
+        return context.problems
+    command = restore_source.host_path_command(context, entries)
+    return [*context.problems, f"its host directories are not restored; if they lack their files, run `{command}`"]
+
+
+def _name_host_directories(context: RestoreContext) -> None:
+    """They are only restored by a command that names their paths."""
+    missing = []
+    for entry in _host_directories(context):
+        if emptied := restore_source.describe_emptied(context, entry):
+            context.problems.append(emptied)
+        if entry.empty:
+            continue
+        # On a new host, its files may be those of a fresh checkout.
+        if not (context.plan and context.plan.is_new_incarnation) and context.has_host_files(context, entry):
+            context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
+        elif entry.snapshot:
+            missing.append(entry)
+        else:
+            context.problems.append(f"{entry.label} is not in this backup; `skiff restore --host-path` finds another")
+    if missing:
+        command = restore_source.host_path_command(context, missing)
+        context.problems.append(f"its host directories are not restored; before their pods start, run `{command}`")
+
+
+def _apply(context: RestoreContext) -> None:
+    layout = context.layout
+    plan = context.plan
+    moves = [*_finish_downloads(context), *context.moves, *(node_restore.plan_file_moves(plan, layout) if plan else ())]
+    if plan is not None:  # now, since the command that completes an interrupted restore has no plan
+        restore_source.continue_sequence(context)
+        restore_source.stage_credentials(context)
+        if plan.is_new_incarnation:
+            context.report("this is a new incarnation of the cluster, with its own CAs; users' kubeconfigs stay valid")
+        for message in plan.messages:
+            context.report(message)
+    for name in context.undeleted:
+        if not LocalPathVolumeStore(context.volumes_directory).locate(name):
+            context.problems.append(f"PVC {context.source.volumes[name]} has just left the trash; run this again")
+    if moves:
+        summary = plan.backup.summary if plan else None
+        problems = _problems_if_interrupted(context)
+        _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary, problems))
+    if context.overwritten:
+        context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes local`")
+
+
+def _complete(layout: Layout, move_journal: FileMoveJournal) -> None:
+    def finish() -> None:
+        volumes = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+        if move_journal.restored is not None:
+            storage_checks.record_restore(layout)
+            credentials.inherit_staged(layout)
+            incarnation_id = read_text_or_empty(layout.pki / incarnation.ID_FILE)
+            node_state.update(layout, cluster_id=move_journal.restored.cluster_id, incarnation=incarnation_id)
+            for name in move_journal.restored.volumes:
+                volumes.locate(name)
+        storage_checks.accept_current_storage(layout)
+        if settings.require(layout).volumes_dir:
+            volume_data.make_private(volumes.directory)
+        file_move_journal.remove(volumes.directory / volume_data.STAGING)
+        file_move_journal.remove(layout.restore_staging)
+
+    file_move_journal.complete(layout, move_journal, finish)
+
+
+def _import_images(context: RestoreContext) -> None:
+    if launch.supervisor_pid(context.layout):  # otherwise `skiff up` does it
+        try:
+            context.problems.extend(asyncio.run(images.import_restored(context.layout, context.report)))
+        except RpcError as error:
+            context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
+
+
+def _report(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    present = set(LocalPathVolumeStore(context.volumes_directory).names())
+    listed = set(context.backup.summary.volumes)
+    context.report(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
+    if absent := listed - present:
+        context.report(
+            f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
+            "for each node that has lost volumes, run `skiff restore --volumes-only --node NAME` here"
+        )
+    context.report("volumes that are newer than the backup keep their data; see `skiff volumes local` on each node")
+    context.report("it was not checked whether the applications run; after the start, see `skiffctl why -A`")
+    if context.options.overwrite and context.manifest:
+        for node in sorted({v.node for v in context.manifest.volumes if v.claimUid} - {context.source.node}):
+            command = shell_command(
+                "skiff restore --volumes-only --overwrite-volumes",
+                f"--node={node}",
+                f"--snapshot={context.manifest.id}",
+            )
+            context.report(f"warning: the volumes of node {node} are not overwritten; `{command}` does that later")
+    if context.manifest and not credentials.load(context.layout):
+        context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
+
+
+_FETCH, _DOWNLOAD, _APPLY = Phase("fetch", _fetch), Phase("download", _download), Phase("apply", _apply)
+_CHOOSE_VOLUMES, _CHECK_UNUSED = Phase("choose-volumes", _choose_volumes), Phase("check-unused", _check_unused)
+_STOP, _IMAGES = Phase("stop-node", _stop_node), Phase("import-images", _import_images)
+_CHECK_EXCLUDED = Phase("check-excluded", _check_excluded_can_stay)
+_DIRECTORIES = Phase("host-directories", _name_host_directories)
+NODE_PHASES = (
+    _FETCH,
+    Phase("prepare-datastore", _prepare_datastore),
+    _CHOOSE_VOLUMES,
+    _CHECK_EXCLUDED,
+    _DOWNLOAD,
+    _STOP,
+    _APPLY,
+    Phase("report", _report),
+    _DIRECTORIES,
+)
+VOLUMES_ONLY_PHASES = (
+    _FETCH,
+    _CHOOSE_VOLUMES,
+    _CHECK_EXCLUDED,
+    _DOWNLOAD,
+    Phase("read-records", record_check.read),
+    _STOP,
+    _APPLY,
+    Phase("check-records", record_check.compare),
+    _IMAGES,
+    _DIRECTORIES,
+)
+OTHER_NODE_PHASES = (Phase("cluster-volumes", _restore_other_node), _DIRECTORIES)
+_CHECK_CONFLICTS = Phase("check-conflicts", namespace_phases.check_conflicts)
+NAMESPACE_PHASES = (
+    Phase("pause-manifests", namespace_phases.pause_manifests),
+    _FETCH,
+    Phase("read-objects", namespace_phases.read_objects),
+    _CHECK_CONFLICTS,
+    _CHOOSE_VOLUMES,
+    _CHECK_UNUSED,
+    Phase("cluster-volumes", _restore_in_cluster),
+    _DOWNLOAD,
+    _CHECK_UNUSED,  # again, since the download may have taken hours
+    _CHECK_CONFLICTS,
+    _APPLY,
+    _IMAGES,
+    Phase("create-objects", namespace_phases.create_objects),
+    Phase("wait", namespace_phases.wait_for_applications),
+)

@@ -1,0 +1,249 @@
+"""Selects the backup of a `skiff restore`, and the copies of the volumes that this node restores by itself.
+
+Functions raise CommandError.
+"""
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+from component_base.suggested_commands import shell_command
+from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
+from contracts.volume_records import Branch
+from kubelet.volumes.local_path_store import DELETED, LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.errors import CommandError
+from skiff.node.config import node_state
+from skiff.node.config.settings import Layout
+from skiff.operations import file_move_journal
+from skiff.repository import branches, credentials, recovery_choice, repository_check
+from skiff.repository.catalog import CLUSTER_FILE
+from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind
+from skiff.repository.repository import Backups, prune_lock
+from skiff.repository.restic import Restic
+from skiff.restore.node import node_restore
+from skiff.restore.restore_context import RestoreContext
+
+
+def select(context: RestoreContext) -> tuple[Manifest, str]:
+    """Returns the backup, and the node whose part of it has the datastore, or with --volumes-only the volumes."""
+    options, current = context.options, node_restore.current_settings(context.layout)
+    node = options.node or (current.node_name if current else os.uname().nodename.lower())
+    manifest = context.backups.find(options.snapshot) if options.snapshot else _default(context, node)
+    if manifest.namespace not in ("", options.namespace):
+        raise CommandError(f"backup {manifest.short_id} has only the namespace {manifest.namespace}; choose another")
+    if options.volumes_only:
+        node = manifest.nodes[0].name if len(manifest.nodes) == 1 and not options.node else node
+        if not manifest.node(node).snapshot:
+            raise CommandError(
+                f"backup {manifest.short_id} lacks node {node}; `skiff backup show` lists those for --node"
+            )
+        return manifest, node
+    if (
+        options.claim and not manifest.datastore_nodes
+    ):  # that only describes the PVC, and decides nothing about its data
+        others = [b for b in context.backups.list() if b.datastore_nodes and b.clusterId == manifest.clusterId]
+        manifest = min(others, key=lambda other: abs(other.time - manifest.time), default=manifest)
+    names = [part.name for part in manifest.datastore_nodes]
+    if not names:
+        raise CommandError(f"backup {manifest.short_id} has no datastore; restore its volumes with --pvc")
+    if node in names:
+        return manifest, node
+    is_only_choice = len(names) == 1 and not options.node and not manifest.node(node).missing
+    if options.namespace or is_only_choice:
+        return manifest, names[0]
+    raise CommandError(
+        f"backup {manifest.short_id} has no datastore of node {node}; pass --node with the control-plane node "
+        f"that this host replaces ({', '.join(names)}), or another --snapshot"
+    )
+
+
+def _default(context: RestoreContext, node: str) -> Manifest:
+    options, found = context.options, [backup for backup in context.backups.list() if not backup.namespace]
+    found = [b for b in found if (b.node(node).snapshot if options.volumes_only else b.datastore_nodes)]
+    clusters = {backup.clusterId for backup in found if backup.node(node).snapshot}
+    own, prefix = node_state.load(context.layout).cluster_id, f"{options.namespace}/"
+    if any(volume.claim.startswith(prefix) for b in found if b.clusterId == own for volume in b.volumes):
+        clusters = {own}
+    found = [backup for backup in found if backup.clusterId in clusters] or found
+    if options.claim:  # it may have been deleted before the last backup
+        claim = prefix + options.claim
+        found = [b for b in found if any(v.claim == claim and v.claimUid for v in b.volumes)] or found
+    manifest = recovery_choice.choose_backup(found)
+    _check_nothing_is_newer(context, manifest)
+    _check_not_rolled_back(context, manifest)
+    return manifest
+
+
+def _check_not_rolled_back(context: RestoreContext, manifest: Manifest) -> None:
+    """The newest backup has the objects and data that a later rollback has replaced."""
+    options = context.options
+    for namespace in recovery_choice.rollbacks_since(context.backups.list(), manifest):
+        reason = f"a rollback of namespace {namespace} began after the newest backup, which may have what it replaced"
+        if not options.namespace:
+            context.report(f"warning: {reason}; repeat that rollback after this restore")
+        elif options.namespace == namespace and not options.claim:  # one PVC goes by its branch
+            raise CommandError(
+                f"{reason}. Pass --snapshot with the backup that it went to, from `skiff backup list`, "
+                f"or `--snapshot {manifest.short_id}` for the newest one"
+            )
+
+
+def _check_nothing_is_newer(context: RestoreContext, manifest: Manifest) -> None:
+    own = [backup for backup in context.backups.list() if backup.clusterId == manifest.clusterId]
+    if later := recovery_choice.since_downgrade(own):
+        raise CommandError(
+            f"an earlier version has made backups since the last one with a manifest. Pass "
+            f"`--snapshot {later.short_id}` for its latest, or `--snapshot {manifest.short_id}` for the older one"
+        )
+    missed = context.backups.missed(manifest.clusterId)
+    for known in reversed(context.backups.known):
+        if known.id in missed and known.sequence > manifest.sequence and not known.namespace:
+            raise CommandError(
+                f"the newer backup {known.id} is missing: {missed[known.id]}. "
+                f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
+            )
+    # The API may be down, or restored to an earlier time.
+    readable = [found.catalog.last(manifest.clusterId).sequence for found in context.backups.repositories.values()]
+    if context.backups.unreadable and repository_check.last_sequence(context.layout) > max(readable):
+        raise CommandError(
+            f"{', '.join(context.backups.unreadable)} cannot be read, and may have a newer backup. "
+            f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
+        )
+
+
+@contextmanager
+def unpacked_datastore(context: RestoreContext, manifest: Manifest, node: str, name: str) -> Iterator[None]:
+    """Sets `context.manifest` and `context.backup`, whose files are removed afterwards.
+
+    `name` is their directory in the cache. The caller must hold a lock that keeps others from using it.
+    """
+    layout = context.layout
+    staging = layout.backup_cache / name
+    layout.backup_cache.mkdir(mode=0o700, exist_ok=True)
+    file_move_journal.remove(staging)
+    try:
+        with prune_lock(layout, context.report, is_reader=True):
+            restic = Restic(context.backups.access(manifest, node), None, context.report, may_rebuild_index=False)
+            restic.restore(manifest.node(node).snapshot, [CLUSTER_FILE], staging)
+        context.manifest, context.backup = manifest, node_restore.unpack(staging / CLUSTER_FILE, staging / "backup")
+        yield
+    finally:
+        file_move_journal.remove(staging)
+
+
+def continue_sequence(context: RestoreContext) -> None:
+    """Tells a new host how far the cluster's backups go, which the restored datastore does not know."""
+    if manifest := context.manifest:
+        last = [found.catalog.last(manifest.clusterId).sequence for found in context.backups.repositories.values()]
+        repository_check.save_sequence(context.layout, max(repository_check.last_sequence(context.layout), *last))
+
+
+def stage_credentials(context: RestoreContext) -> None:
+    """Stages the repository's credentials if the cluster had a schedule, which is restored without them."""
+    if manifest := context.manifest:
+        own = [backup for backup in context.backups.list() if backup.clusterId == manifest.clusterId]
+        if any(backup.schedule or backup.is_legacy for backup in own):
+            credentials.stage(context.layout, context.backups.repositories[manifest.repository].access())
+
+
+def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:
+    """Returns False if a restore is from another cluster, whose nodes cannot get their volumes back."""
+    found = [backups.find(snapshot)] if snapshot else backups.list()
+    return any(manifest.clusterId == node_state.load(layout).cluster_id for manifest in found)
+
+
+def use_flag(claim: str, copy: str) -> str:
+    """Returns the arguments by which the owner chooses a copy."""
+    return shell_command("--use", f"{claim}={copy}")
+
+
+def host_path_command(
+    context: RestoreContext, entries: Sequence[ManifestVolume], backup: Manifest | None = None
+) -> str:
+    """Returns the command that restores host directories on the first entry's node, by default from this backup."""
+    backup = backup or context.manifest
+    assert backup is not None
+    flags = [f"--snapshot={backup.short_id}"]
+    if backup.repository not in credentials.repositories(context.layout):
+        flags += [f"--repository={backup.repository}", "--password-file=FILE"]
+    paths = (f"--host-path={entry.label}" for entry in entries if entry.node == entries[0].node)
+    return shell_command("skiff restore", *flags, *paths)
+
+
+def describe_emptied(context: RestoreContext, entry: ManifestVolume) -> str:
+    """Returns how to get the files of a host directory that only earlier backups have, or "".
+
+    A replaced node is backed up as soon as it joins, with the empty directories that the kubelet has created.
+    """
+    assert context.manifest is not None
+    if not entry.empty or context.options.snapshot or context.has_host_files(context, entry):
+        return ""
+    for backup in reversed(context.backups.list()):
+        saved = backup.volume(entry.name)
+        is_own = backup.clusterId == context.manifest.clusterId and not backup.namespace
+        if is_own and saved and saved.snapshot and not saved.empty:
+            return (
+                f"{entry.label} is empty, also in the newest backup; `{host_path_command(context, [saved], backup)}` "
+                f"restores its earlier files, and `--snapshot {context.manifest.short_id}` accepts it as it is"
+            )
+    return ""
+
+
+def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolume]) -> Choice:
+    """Chooses a backup or the last entry of the trash for a volume of `context.source`."""
+    claim, saved = context.source.volumes[name], context.source.volume(name)
+    backups = [backup for backup in context.backups.list() if backup.clusterId == context.source.cluster_id]
+    # The datastore names this volume in this generation, so other copies need a transfer.
+    candidates = [c for c in recovery_choice.in_backups(backups, {name: ""}) if c.generation == saved.generation]
+    deleted = [entry for entry in trash if (entry.volume, entry.reason) == (name, DELETED)]
+    # Only the last entry can return, and a manifest names no other as older than itself.
+    candidates += [trash_candidate(entry.path.name, context.source.node) for entry in deleted[-1:]]
+    goal = Goal.OVERWRITE if context.options.overwrite else Goal.RECOVER
+    current = branches.last_recorded(backups)
+    # The data of a cluster restore must match its datastore instead.
+    keeps_datastore = context.options.volumes_only or context.options.namespace
+    if keeps_datastore and context.source.cluster_id == node_state.load(context.layout).cluster_id:
+        with suppress(OSError):
+            state = VolumeCopies(LocalPathVolumeStore(context.volumes_directory), name).state()
+            current |= {name: state.branch} if state.branch else {}
+    try:
+        choice = recovery_choice.choose(candidates, (name,), goal, context.options.requested_copy(claim), current)
+    except DoubtfulChoiceError as error:
+        if context.options.snapshot and not (saved.snapshot or claim in context.options.copies):
+            raise recovery_choice.NoCopyError("this backup lacks its data") from error
+        raise CommandError(
+            f"nothing was restored. PVC {claim}: {error.explain(lambda c: use_flag(claim, c))}"
+        ) from error
+    return choice
+
+
+def local_branch(context: RestoreContext, name: str) -> Branch:
+    """Returns the branch that a volume of `context.chosen` begins with its restore."""
+    manifest = context.chosen[name]
+    last = max((backup.sequence for backup in context.backups.seen(manifest.clusterId)), default=0)
+    last = max(last, repository_check.last_sequence(context.layout))
+    return branches.from_backup(manifest, name, name, context.source.volume(name).generation, last)
+
+
+def trash_candidate(entry: str, node: str, unavailable: str = "") -> Candidate:
+    """Describes an entry of a node's trash, which is named TIME.REASON.VOLUME."""
+    time, _, volume = entry.split(".")
+    return Candidate(kind=Kind.TRASH, name=entry, volumes=(volume,), node=node, time=int(time), unavailable=unavailable)
+
+
+def earlier_backup(context: RestoreContext, volume: str = "") -> Manifest | None:
+    """Returns the last backup before the selected one that has the datastore, or a good copy of `volume`."""
+    assert context.manifest is not None
+    backups = [backup for backup in context.backups.list() if backup.clusterId == context.manifest.clusterId]
+    for backup in reversed(backups[: backups.index(context.manifest)]):
+        if backup.namespace:
+            continue
+        copies = recovery_choice.in_backups([backup], {volume: ""})
+        if (
+            any(not copy.flaw and WHOLE_VOLUME not in copy.excluded for copy in copies)
+            if volume
+            else backup.datastore_nodes
+        ):
+            return backup
+    return None

@@ -1,0 +1,164 @@
+"""Decides which exact images a rollback runs instead of tags that have moved. Pure.
+
+Only a pod's node knows what it ran, and a worker can report anything. A digest is looked up in the tag's repository.
+A local image has only an ID, which on another node can be that of any image there.
+"""
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from apimachinery import Obj
+from cri_shim.images.image_refs import parse_reference
+from diagnostics.why.objects import field
+from kubeclient.drain import is_mirror_pod
+from skiff.operations.inventory import HOSTNAME
+from skiff.restore.namespace import workload_state
+from skiff.restore.namespace.namespace_restore_plan import SavedObject
+
+_DIGEST = re.compile(r"(?P<repository>.*@)?(?P<digest>sha256:[0-9a-f]{64})")
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The exact image that a node has reported for a tag."""
+
+    image: str
+    node: str
+    #: Whether the node has named another repository's digest, as earlier versions and other runtimes do if two names
+    #: have the same image ID. The tag's own repository may lack that digest.
+    is_foreign: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What is known without relying on workers."""
+
+    #: The nodes that may supply images to the others anyway.
+    trusted_nodes: Collection[str]
+    #: The node of each of the namespace's local volumes, by the name of its PVC.
+    volume_nodes: Mapping[str, str]
+    #: The tags and IDs of the local images in the trusted nodes' parts of the backup.
+    saved_images: Collection[tuple[str, str]] = ()
+
+
+def moved_tags(stored: Sequence[SavedObject], live: Sequence[SavedObject]) -> dict[str, list[Report]]:
+    """Returns the reports at the backup for each tag that now has another image, or probably has, newest pod last.
+
+    Otherwise an upgrade by a tag such as `latest` would not be undone. `stored` includes the backup's pods.
+    """
+    before, now, in_templates = _reports(stored), _reports(live), _images(live)
+    moved = {}
+    for tag, reports in before.items():
+        images = {report.image for report in reports}
+        is_latest = tag.endswith(":latest") or ":" not in tag.rpartition("/")[2]
+        running = {report.image for report in now.get(tag, ())}
+        has_moved = not running <= images if running else is_latest or not in_templates.isdisjoint(images)
+        if has_moved:
+            moved[tag] = reports
+    return moved
+
+
+def choose(
+    moved: Mapping[str, Sequence[Report]], saved: Sequence[SavedObject], live: Sequence[SavedObject], evidence: Evidence
+) -> dict[str, str]:
+    """Returns the image for each result of `moved_tags`, but leaves out those that a worker may have chosen for others.
+
+    That of the newest pod counts, since it may have migrated the data. If that one is unconfirmed, the owner decides by
+    putting a reported image into a `live` workload. `saved` has the objects that will be pinned.
+    """
+    chosen, in_templates = {}, _images([obj for obj in live if obj.resource != "pods"])
+    for tag, reports in moved.items():
+        image = reports[-1].image
+        nodes = {report.node for report in reports if report.image == image}
+        users = [obj for owner in saved for obj in (owner, *owner.dependents) if tag in _images([obj])]
+        saved_ids = sorted(image_id for saved_tag, image_id in evidence.saved_images if saved_tag == tag)
+        if reports[-1].is_foreign and len(saved_ids) == 1:  # a local image has no repository to pull from
+            chosen[tag] = saved_ids[0]
+        elif (
+            not nodes.isdisjoint(evidence.trusted_nodes)
+            or (tag, image) in evidence.saved_images
+            or ("@" in image and nodes == {report.node for report in reports})
+            or all(_possible_nodes(obj, evidence.volume_nodes) <= nodes for obj in users)
+        ):
+            chosen[tag] = image
+        elif accepted := [report.image for report in reports if report.image in in_templates]:
+            chosen[tag] = accepted[-1]
+    return chosen
+
+
+def describe_unconfirmed(tag: str, reports: Sequence[Report]) -> str:
+    found = dict.fromkeys(f"{report.image} on node {report.node}" for report in reversed(reports))
+    return (
+        f"only workers say which image {tag} was at the backup, and it could run on other nodes: {', '.join(found)}; "
+        "check that, and confirm one by giving it to its workload with `kubectl set image`"
+    )
+
+
+def describe_foreign(moved: Mapping[str, Sequence[Report]], chosen: Mapping[str, str]) -> list[str]:
+    """Returns a warning for each chosen digest that was reported only for other repositories."""
+    lines = []
+    for tag, reports in moved.items():
+        sources = [report for report in reports if report.image == chosen.get(tag)]
+        if sources and all(report.is_foreign for report in sources):
+            lines.append(
+                f"warning: {chosen[tag]} has the digest that its node reported for another repository; "
+                "if it cannot be pulled, choose an image with `kubectl set image`"
+            )
+    return lines
+
+
+def pin(objects: Sequence[SavedObject], images: Mapping[str, str]) -> None:
+    """Replaces tags by the results of `choose`, in place."""
+    for saved in (each for owner in objects for each in (owner, *owner.dependents)):
+        for container in _containers(saved):
+            if container.get("image") in images:
+                container["image"] = images[container["image"]]
+
+
+def _possible_nodes(workload: SavedObject, volume_nodes: Mapping[str, str]) -> set[str]:
+    """Returns the nodes to which a workload is bound by name or by its volumes; "" stands for any node."""
+    spec = workload.pod_spec
+    # A saved pod has the node that it was scheduled to, which a restore drops.
+    name = "" if workload.resource == "pods" else field(spec, "nodeName", "")
+    if name := name or field(spec, "nodeSelector", {}).get(HOSTNAME):
+        return {name}
+    claims = [field(volume, "persistentVolumeClaim.claimName") for volume in field(spec, "volumes", ())]
+    first = field(workload.body, "spec.ordinals.start", 0)
+    for template in field(workload.body, "spec.volumeClaimTemplates", ())[:1]:
+        ordinals = range(first, first + min(field(workload.body, "spec.replicas", 1) or 1, len(volume_nodes) + 1))
+        return {volume_nodes.get(f"{field(template, 'metadata.name')}-{workload.name}-{n}", "") for n in ordinals}
+    return {volume_nodes[claim] for claim in claims if claim in volume_nodes} or {""}
+
+
+def _reports(objects: Sequence[SavedObject]) -> dict[str, list[Report]]:
+    """Returns the reports by tag, from the oldest pod's to the newest one's."""
+    found: dict[str, list[Report]] = {}
+    pods = (o for o in objects if o.resource == "pods" and not workload_state.is_finished("pods", o.body))
+    for pod in sorted(pods, key=lambda pod: field(pod.body, "metadata.creationTimestamp", "")):
+        if is_mirror_pod(pod.body):  # any worker can create one in any namespace
+            continue
+        tags = {container["name"]: container["image"] for container in _containers(pod)}
+        for key in ("status.initContainerStatuses", "status.containerStatuses"):
+            for status in field(pod.body, key, ()):
+                tag, image = tags.get(status["name"]), _DIGEST.fullmatch(status.get("imageID", ""))
+                if tag and image and not _DIGEST.fullmatch(tag):
+                    exact = f"{tag}@{image['digest']}" if image["repository"] else image[0]
+                    is_foreign = bool(image["repository"]) and _repository(image[0]) != _repository(tag)
+                    found.setdefault(tag, []).append(Report(exact, field(pod.body, "spec.nodeName", ""), is_foreign))
+    return found
+
+
+def _repository(reference: str) -> str:
+    try:
+        return parse_reference(reference).name
+    except ValueError:
+        return ""
+
+
+def _images(objects: Sequence[SavedObject]) -> set[str]:
+    return {container.get("image", "") for obj in objects for container in _containers(obj)}
+
+
+def _containers(saved: SavedObject) -> list[Obj]:
+    return [*field(saved.pod_spec, "initContainers", ()), *field(saved.pod_spec, "containers", ())]

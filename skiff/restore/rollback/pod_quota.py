@@ -1,0 +1,109 @@
+"""Keeps a namespace's pods stopped during a rollback, by a ResourceQuota that also stores the rollback's progress.
+
+Unlike scaling, a quota holds against operators and autoscalers, and leaves the workloads as they are for the backup
+that can undo the rollback. Functions raise CommandError, StatusError or TransportError.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+
+import msgspec
+
+from apimachinery import Obj
+from apimachinery.errors import tolerate
+from diagnostics.why.objects import field
+from kubeclient.drain import is_finished
+from kubeclient.rest import MERGE_PATCH
+from skiff.errors import CommandError
+from skiff.node import restrictions
+from skiff.operations import inventory
+from skiff.operations.cluster import Cluster
+from skiff.repository.rollback_progress import PROGRESS, WAKE_UP, Progress
+from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
+from skiff.volumes import volume_pods
+from skiff.volumes.placement import controller_of
+
+#: How long the other apiservers get to see a change of the quota.
+CACHE_SECONDS = 1.0
+#: How long a Job's controller gets to delete its pods. One that the rollback deletes can count as a failure.
+SUSPEND_SECONDS = 60.0
+_POD_CREATORS = (
+    "/apis/apps/v1/{}/replicasets", "/apis/apps/v1/{}/statefulsets", "/apis/apps/v1/{}/daemonsets",
+    "/apis/batch/v1/{}/jobs", "/api/v1/{}/replicationcontrollers",
+)  # fmt: skip
+
+
+def show_jobs_as_before(objects: Sequence[SavedObject], progress: Progress | None) -> None:
+    """Takes a rollback's own change out of these objects, in place."""
+    jobs = progress.jobs if progress and not progress.has_started else ()
+    for obj in objects:
+        if obj.resource == "jobs.batch" and obj.body["metadata"]["uid"] in jobs:
+            obj.body["spec"]["suspend"] = False
+
+
+def is_restartable(pod: Obj) -> bool:
+    """Returns whether a pod is running or waiting, and has a controller that would create it again."""
+    return not is_finished(pod) and controller_of(pod) is not None
+
+
+def _manifest(progress: Progress) -> Obj:
+    metadata = {"name": ROLLBACK_QUOTA, "annotations": {PROGRESS: msgspec.json.encode(progress).decode()}}
+    return {"metadata": metadata, "spec": {"hard": None if progress.has_started else {"pods": "0"}}}
+
+
+class PodQuota:
+    def __init__(self, cluster: Cluster, namespace: str) -> None:
+        self._cluster = cluster
+        self._namespace = namespace
+        self._collection = f"/api/v1/namespaces/{namespace}/resourcequotas"
+        self._path = f"{self._collection}/{ROLLBACK_QUOTA}"
+
+    async def create(self, progress: Progress) -> None:
+        """Fails if another rollback has begun meanwhile."""
+        await self._cluster.client.create(self._collection, _manifest(progress))
+
+    async def write(self, progress: Progress) -> None:
+        """Stores the progress, and denies new pods unless it `has_started`."""
+        cluster = self._cluster
+        await cluster.retry(partial(cluster.client.patch, self._path, _manifest(progress), MERGE_PATCH))
+        if not await restrictions.wait_for_quota(self._path, cluster.client, cluster.clock):
+            raise CommandError(f"resourcequotas/{ROLLBACK_QUOTA}: {restrictions.QUOTA_NOT_ENFORCED}")
+
+    async def stop_pods(self, jobs: frozenset[str]) -> None:
+        """Stops the pods that have a controller gracefully; those with PVCs last, since they are the databases."""
+        await self.suspend(jobs, True)
+
+        async def list_pods(with_claims: bool) -> list[Obj]:
+            pods = filter(is_restartable, await self._cluster.pods(self._namespace))
+            return [pod for pod in pods if with_claims or not inventory.pod_pvc_keys(pod)]
+
+        for with_claims in (False, True):
+            await volume_pods.stop_all(self._cluster, partial(list_pods, with_claims), False, self._cluster.report)
+
+    async def start_pods(self) -> None:
+        """Call this once pods are allowed. Their controllers have been backing off, for up to a quarter of an hour."""
+        await self._cluster.clock.sleep(CACHE_SECONDS)
+        for collection in (path.format(f"namespaces/{self._namespace}") for path in _POD_CREATORS):
+            for body in await self._cluster.items(collection):
+                for value in ("true", None) if body["spec"].get("replicas") != 0 else ():
+                    with tolerate(400, 403, 404, 422, 500):  # its webhook may be among the stopped pods
+                        patch = {"metadata": {"annotations": {WAKE_UP: value}}}
+                        await self._cluster.client.patch(f"{collection}/{body['metadata']['name']}", patch, MERGE_PATCH)
+
+    async def remove(self) -> None:
+        with tolerate(404):
+            await self._cluster.retry(partial(self._cluster.client.delete, self._path))
+
+    async def suspend(self, jobs: frozenset[str], is_suspended: bool) -> None:
+        """Suspends or resumes the Jobs with these UIDs. Resume them while the quota still records them."""
+        cluster, collection = self._cluster, f"/apis/batch/v1/namespaces/{self._namespace}/jobs"
+        for job in await cluster.items(collection):
+            if job["metadata"]["uid"] in jobs:
+                path = f"{collection}/{job['metadata']['name']}"
+                with tolerate(404):
+                    await cluster.client.patch(path, {"spec": {"suspend": is_suspended}}, MERGE_PATCH)
+                deadline = cluster.clock.monotonic() + SUSPEND_SECONDS
+                while is_suspended and cluster.clock.monotonic() < deadline:
+                    if not field(await cluster.find(path), "status.active"):
+                        break
+                    await cluster.clock.sleep(volume_pods.POLL_SECONDS)

@@ -1,0 +1,21 @@
+"""How much of a disk a download may take."""
+
+import os
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from skiff.repository.disk_reserve import DiskReserve, NoSpaceError
+
+
+@pytest.mark.parametrize(("initial", "least"), [(500, 100), (100, 100), (80, 40)])
+def test_the_reserve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, initial: int, least: int) -> None:
+    reserve, free = DiskReserve(), Mock(f_blocks=1000, f_files=0, f_favail=0)  # btrfs counts no inodes
+    monkeypatch.setattr(os, "statvfs", lambda _: free)
+    for blocks in (initial, least):
+        free.f_bavail = blocks
+        reserve.check([tmp_path])
+    free.f_bavail -= 1
+    with pytest.raises(NoSpaceError):
+        reserve.check([tmp_path])

@@ -1,0 +1,142 @@
+"""The restore of a whole node: when it stops the node, which directories it accepts, and what it leaves out."""
+
+import dataclasses
+import shutil
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from msgspec.structs import replace
+
+from contracts.backup_manifests import ManifestVolume
+from contracts.storage_operations import HostPath
+from skiff.backup import host_paths
+from skiff.errors import CommandError
+from skiff.lifecycle import teardown
+from skiff.node.config import node_state
+from skiff.node.host import storage_checks
+from skiff.operations import file_move_journal
+from skiff.repository import credentials
+from skiff.repository.archive import BackupSummary
+from skiff.repository.records import Record
+from skiff.restore import restore_phases
+from skiff.restore.node import node_restore
+from skiff.restore.restore_context import RestoreOptions
+from tests.unit.skiff.backup.fakes import FakeNode, saved_volume
+
+
+class Node(FakeNode):
+    """Has one backup, since which all volumes say "new". Its datastore and keys are not restored."""
+
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__(directory, monkeypatch)
+        self.back_up()
+        self.write("new")
+        self.reports: list[str] = []
+        #: What the volumes said at each stop of the node.
+        self.stops: list[list[str | None]] = []
+        self.directories_with_files: set[str] = set()
+        backup = Mock(summary=BackupSummary(cluster_id="ours"))
+        self.plan = node_restore.RestorePlan(backup, self.config, True, True, directory / "replaced")
+        monkeypatch.setattr(node_restore, "prepare", lambda *_: self.plan)
+        monkeypatch.setattr(node_restore, "plan_file_moves", lambda *_: [])
+        monkeypatch.setattr(node_state, "has_run", lambda _: True)
+        monkeypatch.setattr(teardown, "stop_node", lambda *_: self.stops.append(self.read()))
+
+    def add_to_backup(self, *volumes: ManifestVolume) -> None:
+        backup = replace(self.backups[0], volumes=(*self.backups[0].volumes, *volumes))
+        self.restic.listing[-1]["tags"] = Record(cluster_id="ours", sequence=1, manifest=backup).tags()
+
+    def restore(self, overwrite: bool = True, **flags: Any) -> list[str]:
+        return restore_phases.run(
+            self.layout,
+            RestoreOptions(repository=self.access, overwrite=overwrite, **flags),
+            Mock(overwrite_volumes=lambda _: overwrite),
+            self.reports.append,
+            Mock(),
+            has_host_files=lambda _, entry: entry.label in self.directories_with_files,
+        )
+
+
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
+    return Node(tmp_path, monkeypatch)
+
+
+def directory(path: str, node: str = "a", snapshot: str = "1", empty: bool = False) -> ManifestVolume:
+    location = HostPath(node=node, path=path)
+    name = host_paths.volume_name(location)
+    return ManifestVolume(name=name, node=node, hostPath=location, snapshot=snapshot, empty=empty)
+
+
+@pytest.mark.parametrize(
+    ("flags", "stops"),
+    [({"overwrite": False}, True), ({"volumes_only": True}, True), ({"volumes_only": True, "overwrite": False}, False)],
+)
+def test_the_node_stops_before_anything_is_replaced(node: Node, flags: dict[str, Any], stops: bool) -> None:
+    shutil.rmtree(node.file("pvc-1").parent)
+    assert node.restore(**flags) == []
+    assert (node.stops, node.read()[0]) == ([[None, "new", "new"]] * stops, "saved")
+
+
+@pytest.mark.parametrize(("is_new_host", "missing"), [(False, ["/lost"]), (True, ["/kept", "/lost"])])
+def test_host_directories_are_named_as_not_restored(node: Node, is_new_host: bool, missing: list[str]) -> None:
+    unaffected = directory("/empty", empty=True), directory("/elsewhere", node="w"), directory("/skipped")
+    node.add_to_backup(*unaffected, directory("/kept"), directory("/unsaved", snapshot=""), directory("/lost"))
+    node.directories_with_files = {"a:/kept"}
+    node.plan = dataclasses.replace(node.plan, is_new_incarnation=is_new_host)
+    unsaved, not_restored = node.restore(skip_volumes=["a:/skipped"])
+    assert unsaved.startswith("a:/unsaved is not in this backup")
+    assert [word.partition("=a:")[2].rstrip("`") for word in not_restored.split() if "=a:" in word] == missing
+    assert any(text.startswith("a:/kept keeps its present files") for text in node.reports) != is_new_host
+
+
+def test_a_resumed_restore_still_names_the_host_directories(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    node.add_to_backup(directory("/photos"))
+    with monkeypatch.context() as patch:
+        patch.setattr(file_move_journal, "complete", Mock(side_effect=SystemExit))
+        with pytest.raises(SystemExit):
+            node.restore()
+    [problem] = restore_phases.run(node.layout, RestoreOptions(), Mock(), print, Mock())
+    assert "--host-path=a:/photos" in problem
+
+
+@pytest.mark.parametrize(("overwrite", "expected"), [(True, ["v", "w"]), (False, [])])
+def test_the_nodes_whose_volumes_are_not_overwritten_are_named(
+    node: Node, overwrite: bool, expected: list[str]
+) -> None:
+    node.add_to_backup(saved_volume("pvc-5", node="v"), saved_volume("pvc-6", node="w"), directory("/srv", node="x"))
+    node.restore(overwrite)
+    assert [text.split()[5] for text in node.reports if "are not overwritten" in text] == expected
+
+
+@pytest.mark.parametrize("has_credentials", [False, True])
+def test_a_host_without_credentials_is_told_that_no_backups_are_scheduled(
+    node: Node, monkeypatch: pytest.MonkeyPatch, has_credentials: bool
+) -> None:
+    if not has_credentials:
+        monkeypatch.setattr(credentials, "load", lambda _: {})
+    node.restore()
+    assert any(text.startswith("no backups to the repository") for text in node.reports) != has_credentials
+
+
+def test_an_existing_node_keeps_its_volumes_directory(node: Node, tmp_path: Path) -> None:
+    with pytest.raises(CommandError, match="--volumes-dir is for a new host"):
+        node.restore(volumes_dir=tmp_path / "other")
+    assert (node.stops, node.read()) == ([], ["new"] * 3)
+    assert node.restore(volumes_dir=storage_checks.volumes_directory(node.layout)) == []
+    assert node.read() == ["saved"] * 3
+
+
+@pytest.mark.parametrize("is_from_backup", [False, True])
+def test_a_new_host_does_not_take_over_a_directory_with_other_files(
+    node: Node, tmp_path: Path, is_from_backup: bool
+) -> None:
+    (videos := tmp_path / "data/videos").mkdir(parents=True)
+    node.layout.settings.unlink()
+    if is_from_backup:
+        node.plan = dataclasses.replace(node.plan, config=replace(node.config, volumes_dir=str(videos.parent)))
+    with pytest.raises(CommandError, match="videos"):
+        node.restore(volumes_dir=None if is_from_backup else videos.parent)
+    assert list(videos.parent.iterdir()) == [videos]

@@ -1,0 +1,138 @@
+"""A rollback overwrites only data that its undo can bring back."""
+
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import msgspec
+import pytest
+
+from apimachinery import Obj
+from contracts.backup_manifests import UNCHECKED, Manifest
+from contracts.volumes import VOLUMES
+from skiff.backup import cluster_backup, exclusions
+from skiff.errors import CommandError
+from skiff.repository.rollback_progress import PROGRESS, Progress
+from skiff.restore.namespace import served_versions
+from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
+from skiff.restore.pvc import claim_restore
+from skiff.restore.restore_context import RestoreOptions
+from skiff.restore.rollback import objects, operation
+from tests.unit.skiff.backup.fakes import FakeRestic, manifest, persistent_volume, saved_volume
+from tests.unit.skiff.backup.local_cluster import LocalCluster
+
+
+class OverwriteError(Exception):
+    """Ends a rollback where it would begin to replace data."""
+
+
+class Shop:
+    """A namespace with one PVC. Its rollback goes to the backup bbbb1, and saves the present state as bbbb2."""
+
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr("os.fsync", lambda _: None)
+        self._node = node = LocalCluster(directory, monkeypatch, FakeRestic.access)
+        namespace = node.api.add("/api/v1/namespaces", {"metadata": {"name": "shop"}, "status": {"phase": "Active"}})
+        self.volume = node.api.add(VOLUMES, persistent_volume("pvc-1", "shop/data", "a"))
+        self.volume["spec"]["claimRef"]["uid"] = "1"
+        self.claim: Obj = {
+            "apiVersion": "v1",
+            "metadata": {"namespace": "shop", "name": "data", "uid": "1"},
+            "spec": {"volumeName": "pvc-1"},
+        }
+        self._live = [SavedObject("persistentvolumeclaims", self.claim)]
+        self._stored = [
+            SavedObject("namespaces", namespace),
+            SavedObject("persistentvolumes", self.volume),
+            *self._live,
+        ]
+        self.saved_state, self.backups = saved_state(), Mock()
+        self.save = AsyncMock(return_value=("bbbb2", []))
+        monkeypatch.setattr(served_versions, "convert", AsyncMock(side_effect=lambda saved, *_: (saved, [])))
+        monkeypatch.setattr(objects, "read_live", AsyncMock(return_value=self._live))
+        monkeypatch.setattr(operation, "PodQuota", lambda *_: AsyncMock())
+        monkeypatch.setattr(operation, "Backups", lambda *_: Mock(find=lambda _: self.saved_state))
+        monkeypatch.setattr(cluster_backup, "save_selection", self.save)
+        monkeypatch.setattr(claim_restore, "restore_exactly", AsyncMock(side_effect=OverwriteError))
+
+    def add_interrupted_rollback(self, target: str, has_started: bool) -> None:
+        volumes = frozenset({self.volume["metadata"]["uid"]})
+        progress = Progress(node="a", target=target, saved="bbbb2", volumes=volumes, has_started=has_started)
+        annotations = {PROGRESS: msgspec.json.encode(progress).decode()}
+        metadata = {"namespace": "shop", "name": ROLLBACK_QUOTA, "annotations": annotations}
+        self._live.append(SavedObject("resourcequotas", {"metadata": metadata}))
+
+    async def roll_back(self, excluded: tuple[str, ...] = ()) -> None:
+        """`excluded` is what the backup lacks. Raises OverwriteError, or CommandError if it refuses."""
+        target = manifest(1, saved_volume(excluded=excluded))
+        context = Mock(options=RestoreOptions(namespace="shop"), stored_objects=self._stored, backups=self.backups)
+        context.backups.repositories = {target.repository: Mock()}
+        request = operation.Request(context=context, manifest=target)
+        rollback = await operation.Rollback(request, self._node.cluster).plan()
+        if rollback.obstacles:
+            raise CommandError("\n".join(rollback.obstacles))
+        await rollback.run()
+
+
+def saved_state(**fields: Any) -> Manifest:
+    return manifest(2, saved_volume(**fields), namespace="shop")
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shop:
+    return Shop(tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize(("target", "has_started"), [("bbbb1", False), ("other", False), ("other", True)])
+async def test_the_state_is_saved_again_only_if_pods_have_run_since(shop: Shop, target: str, has_started: bool) -> None:
+    shop.add_interrupted_rollback(target, has_started)
+    with pytest.raises(OverwriteError):
+        await shop.roll_back()
+    assert shop.save.called == has_started
+
+
+async def test_the_saved_state_is_registered_before_the_quota_names_it(shop: Shop) -> None:
+    shop.backups.register.side_effect = CommandError("backup bbbb2 has just been removed")
+    with pytest.raises(CommandError, match=r"nothing was changed.*has just been removed"):
+        await shop.roll_back()
+    shop.backups.register.assert_called_once_with(shop.saved_state)
+
+
+async def test_a_webhook_that_has_stopped_with_the_pods_prevents_it(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(objects, "rejections", AsyncMock(side_effect=[[], ["the webhook is down"]]))
+    with pytest.raises(CommandError, match="the pods start again: the webhook is down"):
+        await shop.roll_back()
+
+
+@pytest.mark.parametrize("excluded", [(), ("cache",)])
+async def test_a_directory_that_was_excluded_after_the_backup_is_saved(shop: Shop, excluded: tuple[str, ...]) -> None:
+    shop.claim["metadata"]["annotations"] = {exclusions.EXCLUDE_PATHS: "cache,uploads"}
+    with pytest.raises(OverwriteError):
+        await shop.roll_back(excluded)
+    assert shop.save.call_args.args[-1].volumes == {"pvc-1": excluded}
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        pytest.param(saved_state(snapshot=""), id="missing"),
+        pytest.param(saved_state(defect="unreadable-files"), id="incomplete"),
+        pytest.param(saved_state(consistency="inconsistent"), id="inconsistent"),
+        pytest.param(manifest(2, saved_volume(), namespace="shop", defects=[UNCHECKED]), id="unchecked"),
+    ],
+)
+async def test_nothing_is_overwritten_without_a_good_copy(shop: Shop, state: Manifest) -> None:
+    shop.saved_state = state
+    with pytest.raises(CommandError, match="no good copy of the present data of PVC shop/data"):
+        await shop.roll_back()
+
+
+async def test_a_state_that_was_saved_for_another_backup_must_have_all_that_this_one_replaces(shop: Shop) -> None:
+    shop.add_interrupted_rollback("other", has_started=False)
+    shop.saved_state = saved_state(excluded=("uploads",))
+    with pytest.raises(CommandError, match="no good copy"):
+        await shop.roll_back()
+    with pytest.raises(OverwriteError):
+        await shop.roll_back(excluded=("uploads",))

@@ -1,6 +1,5 @@
 """A node's part of a ClusterBackup."""
 
-import asyncio
 import hmac
 import os
 from collections.abc import Iterator
@@ -11,26 +10,20 @@ from typing import Annotated
 import msgspec
 from msgspec.structs import replace
 
-from component_base.durability import rename
-from component_base.rpc import RpcError
 from contracts.storage_operations import HostPath, ScheduleSpec
-from skiff.backup import host_paths, images
+from skiff.backup import host_paths
 from skiff.backup.node_backup import BackupRun, PartRequest
 from skiff.backup.schedule_status import backup_lock
-from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
-from skiff.operations import file_move_journal
-from skiff.operations.agent_connection import printable
+from skiff.operations.agent_connection import AgentSession, printable
 from skiff.operations.protocol import PART_RESULT, rpc
 from skiff.repository import credentials, storage_variables, worker_passwords
-from skiff.repository.catalog import IMAGES, NodeBackup
+from skiff.repository.catalog import NodeBackup
 from skiff.repository.credentials import StoredSchedule
 from skiff.repository.relay import relay_server
 from skiff.repository.repository import cache_directory
 from skiff.repository.restic import RepositoryAccess, Restic
-from skiff.restore.files import host_path_restore
-from skiff.volumes.agent.volumes import Session
 
 MAX_MESSAGES = 20
 SHORT_CALL_SECONDS = 120.0
@@ -59,7 +52,7 @@ def control_plane_proof(layout: Layout, node: str, challenge: bytes) -> bytes:
 
 @dataclass
 class NodeBackups:
-    _session: Session
+    _session: AgentSession
 
     @rpc("NodeBackups.identify", timeout=SHORT_CALL_SECONDS)
     def identify(self, challenge: bytes) -> Identity:
@@ -72,47 +65,18 @@ class NodeBackups:
     def write_part(self, access: RepositoryAccess, is_relayed: bool, request: PartRequest) -> Outcome:
         """Backs up this node. If `is_relayed`, the location in `access` only identifies the repository."""
         layout, report = self._session.layout, self._session.connection.report
-        with backup_lock(layout, report), self._restic(access, is_relayed) as restic:
+        with backup_lock(layout, report), self.open_restic(access, is_relayed) as restic:
             run = BackupRun(settings.require(layout), layout, restic, request, report)
             return Outcome(run.run(), _bounded(run.problems), _bounded(run.warnings))
-
-    @rpc("NodeBackups.restore_images", timeout=None)
-    def restore_images(self, access: RepositoryAccess, snapshot: str) -> None:
-        """Loads the images in this node's part of a backup, through the relay."""
-        layout, report = self._session.layout, self._session.connection.report
-        staging = layout.backup_cache / "staging"
-        with backup_lock(layout, report), self._restic(access, is_relayed=True) as restic:
-            file_move_journal.remove(staging)
-            restic.restore(snapshot, [IMAGES], staging)
-            if any((staging / IMAGES).glob("blobs/*/*")):
-                file_move_journal.remove(layout.restored_images)
-                (staging / IMAGES).chmod(0o700)
-                rename(staging / IMAGES, layout.restored_images)
-                try:
-                    for problem in asyncio.run(images.import_restored(layout, report)):
-                        report(f"warning: {problem}")
-                except RpcError as error:
-                    raise CommandError(f"{error.message}; `skiff up` there tries again") from error
 
     @rpc("NodeBackups.resolve_host_path", timeout=SHORT_CALL_SECONDS)
     def resolve_host_path(self, directory: host_paths.Directory) -> HostPath:
         """See `host_paths.resolve`."""
         return host_paths.resolve(self._session.layout, directory)
 
-    @rpc("NodeBackups.check_host_path", timeout=SHORT_CALL_SECONDS)
-    def check_host_path(self, request: host_path_restore.Request) -> host_path_restore.Content:
-        """See `host_path_restore.check`."""
-        return host_path_restore.check(self._session.layout, request)
-
-    @rpc("NodeBackups.restore_host_paths", timeout=None)
-    def restore_host_paths(self, access: RepositoryAccess, requests: list[host_path_restore.Request]) -> None:
-        """Restores directories of this host, through the relay."""
-        layout, report = self._session.layout, self._session.connection.report
-        with backup_lock(layout, report), self._restic(access, is_relayed=True) as restic:
-            host_path_restore.restore(layout, restic, requests, report)
-
     @contextmanager
-    def _restic(self, access: RepositoryAccess, is_relayed: bool) -> Iterator[Restic]:
+    def open_restic(self, access: RepositoryAccess, is_relayed: bool) -> Iterator[Restic]:
+        """Yields this node's restic for a repository. It is no remote call."""
         connection, cache = self._session.connection, cache_directory(self._session.layout, access.digest)
         environment = dict(os.environ)
         with ExitStack() as cleanup:

@@ -22,8 +22,9 @@ from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import etcd_members
+from skiff.operations.backup_summary import BackupSummary
 from skiff.pki import encryption, file_transaction
-from skiff.repository.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, BackupSummary, write_archive
+from skiff.repository.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, write_archive
 
 SNAPSHOT_TIMEOUT_SECONDS = 600.0
 #: Clients may have seen revisions after the backup's. The new ones are higher, so that clients list everything again.

@@ -21,6 +21,7 @@ from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 from skiff.operations import file_move_journal
+from skiff.repository.catalog import describe_excluded
 
 #: Annotations of a PVC: "true", and directories separated by commas.
 EXCLUDE, EXCLUDE_PATHS = "backup.skiff.dev/exclude", "backup.skiff.dev/exclude-paths"
@@ -88,14 +89,10 @@ def normalize(paths: Sequence[str]) -> tuple[str, ...]:
     return tuple(sorted({path for path in paths if not any(path.startswith(f"{other}/") for other in paths)}))
 
 
-def describe(paths: Sequence[str]) -> str:
-    return "all files" if WHOLE_VOLUME in paths else ", ".join(f"{path}/" for path in paths)
-
-
 def describe_restore(paths: Sequence[str], has_data: bool) -> str:
     """Returns what a restore does about a backup's exclusions, as the end of a sentence; "" if it has none."""
     effect = "the present content stays, which is newer than the backup" if has_data else "that comes back empty"
-    return f"; the backup excludes {describe(paths)}, so {effect}" if paths else ""
+    return f"; the backup excludes {describe_excluded(paths)}, so {effect}" if paths else ""
 
 
 def warnings(volume: Path, paths: Sequence[str]) -> Iterator[str]:
@@ -110,7 +107,7 @@ def warnings(volume: Path, paths: Sequence[str]) -> Iterator[str]:
         database = next(filter(None, found), "a database" if has_log and not _database_in(volume, names) else "")
         if database:
             yield (
-                f"excludes {describe([path])}, which seems to be part of the files of {database}; "
+                f"excludes {describe_excluded([path])}, which seems to be part of the files of {database}; "
                 "a restore would corrupt it, so exclude all of a database or none of it"
             )
 
@@ -146,7 +143,9 @@ def keep(live: Path, restored: Path, paths: Sequence[str], room: int) -> None:
     present = [path for path in paths if _is_directory(live, path.split("/"))]
     can_link = live.stat().st_dev == restored.stat().st_dev
     if not can_link and (size := sum(disk_usage(live / path)[0] for path in present)) > room:
-        raise CommandError(f"keeping the excluded {describe(present)} needs {size / 1e6:.0f} MB in {restored.parent}")
+        raise CommandError(
+            f"keeping the excluded {describe_excluded(present)} needs {size / 1e6:.0f} MB in {restored.parent}"
+        )
     for path in present:
         for directory in (*reversed(Path(path).parents), Path(path)):
             if not os.path.lexists(restored / directory):

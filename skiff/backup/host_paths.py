@@ -25,7 +25,7 @@ from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
 from skiff.operations import file_move_journal
 from skiff.repository import file_destination
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.repository.saved_objects import SavedObject
 
 _MOUNT_POINTS = "host-paths"
 

@@ -11,7 +11,8 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from contracts.backup_manifests import Manifest, ManifestVolume
 from cri_shim.images.image_load import DirectoryFiles
-from skiff.backup import datastore, images, schedule_status
+from skiff.backup import datastore, images, schedule_status, unpacking
+from skiff.backup.capture.changes import SCRATCH
 from skiff.backup.saved_files import SavedFiles
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
@@ -23,8 +24,6 @@ from skiff.repository.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.repository.disk_reserve import DiskReserve, NoSpaceError
 from skiff.repository.repository import Backups, cluster_id_of, prune_lock
 from skiff.repository.restic import MAX_SECONDS, Restic
-from skiff.restore.node import node_restore
-from skiff.volumes import volume_data
 
 WORKER_IMAGES_SECONDS = 7200.0
 
@@ -64,7 +63,7 @@ def verify(
                 # A worker can forge endless files, and this node's own backups wait for the lock.
                 restic.max_seconds = WORKER_IMAGES_SECONDS if node.worker else MAX_SECONDS
                 with schedule_status.backup_lock(layout, report):
-                    problems = rehearse(restic, part, parent.resolve() / volume_data.SCRATCH, report)
+                    problems = rehearse(restic, part, parent.resolve() / SCRATCH, report)
                 restic.max_seconds = MAX_SECONDS
                 for volume in (volume for volume in manifest.volumes if volume.node == node.name and volume.snapshot):
                     problem = verify_volume(restic, volume, report)
@@ -107,7 +106,7 @@ def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable
     if backup.has_datastore:
         with item(f"the datastore and keys of node {backup.node}"):
             restic.restore(backup.id, [CLUSTER_FILE], scratch)
-            unpacked = node_restore.unpack(scratch / CLUSTER_FILE, scratch / "backup")
+            unpacked = unpacking.unpack(scratch / CLUSTER_FILE, scratch / "backup")
             if (store := scratch / "backup" / STORE).exists():
                 datastore.build_data_directory(unpacked.config, store, scratch / "etcd")
     with item(f"the images of node {backup.node}"):

@@ -18,11 +18,11 @@ from msgspec.structs import replace
 from skiff.backup.capture import scan
 from skiff.backup.capture.changes import FILES, PATHS
 from skiff.errors import CommandError
+from skiff.operations import node_memory
 from skiff.repository import pipes, read_limits
 from skiff.repository.catalog import VolumeBackup
 from skiff.repository.restic import Restic, ResticError
-from skiff.repository.restic_output import listed_name
-from skiff.volumes.volume_data import describe_unreadable
+from skiff.repository.restic_output import describe_unreadable, listed_name
 
 CHUNK_BYTES = 1 << 20
 #: A worker can forge a snapshot with any number of entries.
@@ -121,9 +121,11 @@ class SavedFiles:
             return None
         with self._stream("dump", self._changes, f"/{PATHS}") as stream:
             # The limits of a restore; see `changes.merge`.
-            max_paths = min(scan.MAX_MEMORY_BYTES // scan.ENTRY_BYTES, read_limits.process_bytes() // ENTRY_BYTES)
+            max_paths = min(
+                node_memory.MAX_MEMORY_BYTES // scan.ENTRY_BYTES, read_limits.process_bytes() // ENTRY_BYTES
+            )
             # It is held as bytes and as paths, which may take four bytes for each character.
-            max_bytes = min(scan.MAX_MEMORY_BYTES, read_limits.process_bytes() // 5)
+            max_bytes = min(node_memory.MAX_MEMORY_BYTES, read_limits.process_bytes() // 5)
             content = stream.read(max_bytes)
             if len(content) == max_bytes or content.count(b"\0") > max_paths:
                 raise CommandError("the captured changes list too many files")

@@ -19,7 +19,7 @@ from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import exclusions, host_paths, parent_snapshots, pause_policy
 from skiff.backup.capture import pause
-from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
+from skiff.backup.capture.changes import FILES, PATHS, SCRATCH, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError, Entries, Scan, filesystem_time_ns, scan, wait_for_writes, walk
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
@@ -28,7 +28,6 @@ from skiff.repository.catalog import MAX_BYTES, MAX_SNAPSHOTS, Consistency, Volu
 from skiff.repository.restic import Restic, ResticError
 from skiff.repository.restic_output import listed_name
 from skiff.sized_volumes.pool import Pool
-from skiff.volumes.volume_data import SCRATCH
 
 #: A namespace that stalls restic must not keep the others from being saved.
 BASE_TIMEOUT_SECONDS, MIN_BYTES_PER_SECOND = 3600.0, 50_000

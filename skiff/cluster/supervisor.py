@@ -3,7 +3,7 @@
 import sys
 
 from skiff import bundled_packages
-from skiff.node.supervisor.daemon import main
+from skiff.daemons.supervisor import main
 
 if __name__ == "__main__":
     bundled_packages.export_to_children()

@@ -4,10 +4,11 @@ import click
 
 from contracts.volumes import CLAIMS, VOLUMES
 from kinds.parts import ages
-from skiff.backup import coverage, exclusions, host_paths, schedule
+from skiff.backup import coverage, host_paths, schedule
 from skiff.ctl.printing.columns import print_table
 from skiff.operations.cluster import Cluster
 from skiff.repository import manifests, repository_lease
+from skiff.repository.catalog import describe_excluded
 
 
 async def print_backup_contents(cluster: Cluster) -> None:
@@ -16,7 +17,7 @@ async def print_backup_contents(cluster: Cluster) -> None:
     active = {name: found.spec for name, found in (await schedule.read_all(cluster)).items() if not found.spec.suspend}
     excluded = coverage.excluded_by_volume(claims, volumes)
     references = {volume["metadata"]["name"]: volume["spec"].get("claimRef") for volume in volumes}
-    rows = [("{namespace}/{name}".format_map(references[v]), exclusions.describe(excluded[v])) for v in excluded]
+    rows = [("{namespace}/{name}".format_map(references[v]), describe_excluded(excluded[v])) for v in excluded]
     if rows:
         click.echo()
         print_table([("PVC", "EXCLUDED-FROM-BACKUPS"), *sorted(rows)])

@@ -14,7 +14,7 @@ from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
 from diagnostics.why.text import join
-from skiff.backup import exclusions, host_paths
+from skiff.backup import host_paths
 from skiff.backup.saved_files import SavedFile, SavedFiles, is_within
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.commands.repository_options import (
@@ -30,7 +30,7 @@ from skiff.ctl.printing.columns import print_table
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.repository import manifests, saved_volumes
-from skiff.repository.catalog import Consistency
+from skiff.repository.catalog import Consistency, describe_excluded
 from skiff.repository.restic import Restic
 from skiff.restore.files import file_extraction
 
@@ -72,12 +72,12 @@ def _find(name: str, path: str, snapshot: str | None, state_dir: Path, **reposit
     entry = files.find(path)
     excluded = [other for other in volume.excluded if other == WHOLE_VOLUME or is_within(path, other)]
     if excluded and (entry is None or entry.type == "dir"):
-        fail(f"{title} excludes {exclusions.describe(excluded)}; {older}")
+        fail(f"{title} excludes {describe_excluded(excluded)}; {older}")
     if entry is None:
         command = shell_command("skiff backup files", name, f"--snapshot={manifest.short_id}", "--recursive")
         fail(f"{title} has no {path!r}; `{command}` lists its paths, and {older}")
     if inner := [other for other in volume.excluded if is_within(other, path) and entry.type == "dir"]:
-        warn(f"warning: {title} excludes {exclusions.describe(inner)}")
+        warn(f"warning: {title} excludes {describe_excluded(inner)}")
     return _Found(manifest, volume, files, entry)
 
 

@@ -6,9 +6,9 @@ import click
 
 from apimachinery import timestamps
 from contracts.backup_manifests import Manifest
-from skiff.backup import exclusions
 from skiff.ctl.printing.columns import print_table
 from skiff.repository import manifests
+from skiff.repository.catalog import describe_excluded
 
 CLOCK_TOLERANCE_SECONDS = 300.0
 
@@ -60,7 +60,7 @@ def print_manifest(backup: Manifest, now: float) -> None:
             str(volume.generation),
             f"{volume.allocatedBytes / 1e6:.1f}MB" if volume.snapshot else "-",
             f"missing: {volume.missing}" if volume.missing else str(manifests.saved_data(volume)),
-            exclusions.describe(volume.excluded) or "-",
+            describe_excluded(volume.excluded) or "-",
         )
         for volume in backup.volumes
     ]

@@ -1,4 +1,8 @@
-"""`python -m skiff.storage.agent STATE_DIR`: serves the connection on its standard input."""
+"""The node agent: does a node's part of an operation, for the one coordinator that is connected to its standard input.
+
+Its argument is STATE_DIR. The methods of SERVICES that are marked with `rpc` are the remote calls. They raise
+CommandError, CaptureError or OSError.
+"""
 
 import os
 import signal
@@ -19,14 +23,17 @@ from skiff.maintenance.agent_service import NodeMaintenance
 from skiff.node.config.settings import Layout
 from skiff.operations.agent_connection import Connection, printable
 from skiff.operations.protocol import METHODS, UNKNOWN_METHOD, Call, Result
+from skiff.restore.files.agent_service import NodeRestores
 from skiff.volumes.agent.delta_receiver import DeltaReceiver
 from skiff.volumes.agent.delta_sender import DeltaSender
 from skiff.volumes.agent.volumes import NodeVolumes, Session
 
+SERVICES = NodeBackups, NodeRestores, NodeVolumes, DeltaSender, DeltaReceiver, NodeMaintenance
+
 
 def bind_methods(session: Session) -> dict[str, Callable[..., object]]:
     """Creates the services of a session, and returns their methods by wire name."""
-    services = [service(session) for service in (NodeBackups, NodeVolumes, DeltaSender, DeltaReceiver, NodeMaintenance)]
+    services = [service(session) for service in SERVICES]
     return {
         METHODS[function].wire_name: getattr(service, name)
         for service in services

@@ -1,4 +1,4 @@
-"""`python -m skiff.sized_volumes`: mounts the node's pool, and serves the CSI driver. Mounts outlive this process."""
+"""The CSI driver of the class `sized`: mounts the node's pool, and serves it. Mounts outlive this process."""
 
 import asyncio
 import logging

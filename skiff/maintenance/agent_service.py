@@ -21,9 +21,9 @@ from skiff.node.config import oldest_version, settings
 from skiff.node.host import installed_versions, package_files, reboot, systemd
 from skiff.node.membership import node_versions
 from skiff.node.supervisor import launch
+from skiff.operations.agent_connection import AgentSession
 from skiff.operations.protocol import rpc
 from skiff.pki import rotation_record
-from skiff.volumes.agent.volumes import Session
 
 CALL_SECONDS = 120.0
 START_SECONDS = 60.0
@@ -68,7 +68,7 @@ class JobReport(msgspec.Struct, frozen=True):
 
 @dataclass
 class NodeMaintenance:
-    _session: Session
+    _session: AgentSession
     _nonce: str = ""
     _nonce_deadline: float = 0.0
     #: The job between `prepare` and `commit`.
@@ -185,7 +185,7 @@ class NodeMaintenance:
         """Starts the prepared job. Repeating this has no effect."""
         layout = self._session.layout
         uid = self._verify(proof, "start").uid
-        command = subprocesses.python_command(maintenance_job.__name__, str(layout.state), uid)
+        command = subprocesses.python_command("skiff.storage.agent.maintenance_job", str(layout.state), uid)
         launch.start_detached(layout, command, maintenance_job.LOG_NAME)
         deadline = SystemClock().monotonic() + START_SECONDS
         while self._store.result(uid)[0] == JobState.PREPARED:

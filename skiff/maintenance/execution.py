@@ -1,4 +1,4 @@
-"""`python -m skiff.maintenance.coordinator STATE_DIR PATH IDENTITY`: takes the steps of a claimed ClusterMaintenance.
+"""Takes the steps of a claimed ClusterMaintenance.
 
 Anyone with RBAC permission can write that object, so only its signed checkpoint counts. If the API is unavailable for
 long, this process exits, and a supervisor starts another.
@@ -18,7 +18,6 @@ from apimachinery.errors import StatusError, tolerate
 from contracts.maintenance import CORDON_ANNOTATION, ClusterMaintenance, cordoned_by
 from contracts.storage_operations import Phase
 from kubeclient.rest import MERGE_PATCH
-from skiff.daemons import coordinator
 from skiff.errors import CommandError
 from skiff.maintenance import cluster_access, steps
 from skiff.maintenance.agent_service import JobReport, NodeMaintenance
@@ -180,7 +179,3 @@ class _StepRunner:
     async def _disconnect(self) -> None:
         self._agent = None
         await self._connection.aclose()
-
-
-if __name__ == "__main__":
-    coordinator.main(coordinate)

@@ -1,6 +1,6 @@
-"""`python -m skiff.storage.agent.maintenance_job STATE_DIR UID`: reboots or upgrades this node, at most once.
+"""Reboots or upgrades this node, at most once.
 
-It outlives the agent, the kubelet and the coordinator. They learn its result from its record on the disk.
+Its process outlives the agent, the kubelet and the coordinator. They learn its result from its record on the disk.
 """
 
 import shutil
@@ -174,7 +174,3 @@ def _roll_back(layout: Layout, previous: set[str], failed: tuple[str, ...]) -> s
     if is_back or _run_upgrade(layout, (earlier[0], "-m", "skiff"), "--rollback"):
         return "it was rolled back"
     return "so did the rollback"
-
-
-if __name__ == "__main__":
-    run(Layout.of(Path(sys.argv[1])), sys.argv[2])

@@ -71,7 +71,7 @@ class Agent:
         self._next_report = asyncio.get_running_loop().time() - PROGRESS_BURST
 
     async def call(self, method: Callable[Concatenate[Any, P], T], *arguments: P.args, **_: P.kwargs) -> T:
-        """Calls a method of a class in `skiff.storage.agent`, with positional arguments."""
+        """Calls a method of a service of `skiff.daemons.agent`, with positional arguments."""
         encoded = [msgspec.Raw(msgspec.msgpack.encode(argument)) for argument in arguments]
         wire_name, timeout, limit = protocol.METHODS[method]
         await self.send(Call(wire_name, encoded))

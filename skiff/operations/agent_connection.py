@@ -6,12 +6,14 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
 
 import h11
 
 from component_base.http1_messages import encode_response
 from component_base.logs import escape_control_chars
+from skiff.node.config.settings import Layout
 from skiff.operations import protocol
 from skiff.operations.protocol import CHUNK_BYTES, Message, Progress
 
@@ -104,3 +106,13 @@ def _interrupt_after(work: Callable[[], None]) -> None:
         work()
     if _interrupted.acquire(blocking=False):  # a second interrupt would break off the cleanup
         signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+
+
+@dataclass
+class AgentSession:
+    """What all services of an agent share."""
+
+    layout: Layout
+    connection: Connection
+    #: Unwound when the connection ends.
+    cleanup: ExitStack

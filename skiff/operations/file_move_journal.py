@@ -18,7 +18,7 @@ from skiff.errors import CommandError
 from skiff.node.config.settings import DELETE_HINT, Layout
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
-from skiff.repository.archive import BackupSummary
+from skiff.operations.backup_summary import BackupSummary
 
 #: Below `Layout.restore_staging`: exists while `skiff import` uses that directory.
 IMPORT_STAGING = "import"

@@ -20,6 +20,8 @@ from typing import IO
 
 import msgspec
 
+from skiff.operations.backup_summary import BackupSummary
+
 #: The format's number. Increase it when an older skiff could no longer restore the file.
 FORMAT = 2
 CONFIG_FILE, DROP_INS, MANIFESTS = "config.yaml", "containerd.d", "manifests"
@@ -33,19 +35,6 @@ _CHUNK = 1 << 20
 
 class BackupArchiveError(Exception):
     """Raised when a backup archive cannot be used. The message gives the reason, but not the file name."""
-
-
-class BackupSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes the cluster in a backup. Files of earlier versions have the defaults."""
-
-    #: The UID of namespace kube-system.
-    cluster_id: str = ""
-    #: Seconds since the epoch.
-    time: float = 0.0
-    #: See `retention.Backup`.
-    defects: frozenset[str] = frozenset()
-    #: The names of its PersistentVolumes.
-    volumes: tuple[str, ...] = ()
 
 
 class BackupTableOfContents(msgspec.Struct, frozen=True):

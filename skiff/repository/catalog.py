@@ -6,7 +6,7 @@ the others in its tags. A restore reads those only where there is no manifest.
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from typing import Annotated, Any
@@ -207,3 +207,8 @@ def _parse_volumes(tags: Mapping[str, str]) -> dict[str, VolumeBackup]:
 def _is_in_volume(path: str) -> bool:
     """A worker can forge its tags."""
     return path == WHOLE_VOLUME or (path.isprintable() and {"", ".", ".."}.isdisjoint(path.split("/")))
+
+
+def describe_excluded(paths: Sequence[str]) -> str:
+    """Names the directories of a volume that a backup leaves out."""
+    return "all files" if WHOLE_VOLUME in paths else ", ".join(f"{path}/" for path in paths)

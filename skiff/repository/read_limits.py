@@ -10,9 +10,9 @@ from typing import IO, Any, NotRequired, TypedDict
 
 import msgspec
 
-from skiff.backup.capture import scan
 from skiff.errors import CommandError
 from skiff.node.config import reserved_memory
+from skiff.operations import node_memory
 
 MIN_PROCESS_BYTES = 1 << 30
 #: A line of `restic ls` has one path, and the first describes the snapshot, with up to 1 MB of tags.
@@ -40,7 +40,7 @@ def process_bytes() -> int:
 
 def output_bytes() -> int:
     """Returns the memory that the output of one restic may take, and then again what is parsed from it."""
-    return scan.memory_limit()
+    return node_memory.memory_limit()
 
 
 def parse_snapshots(listing: bytes) -> list[Any]:

@@ -34,7 +34,7 @@ from skiff.operations import inventory
 from skiff.repository import rollback_progress
 from skiff.repository.recovery_choice import MIN_ID_LENGTH
 from skiff.repository.restic import RepositoryAccess
-from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA
+from skiff.repository.rollback_progress import ROLLBACK_QUOTA
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 #: The beginnings of the Leases' names.

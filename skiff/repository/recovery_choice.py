@@ -10,12 +10,12 @@ from enum import Enum, StrEnum, auto
 from itertools import starmap
 
 from apimachinery import timestamps
+from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import ID_LENGTH, UNCHECKED, Manifest, ManifestVolume
 from contracts.volume_records import TRUNK, Branch
-from skiff.backup import exclusions
 from skiff.errors import CommandError
 from skiff.repository import branches, manifests
-from skiff.repository.catalog import Consistency
+from skiff.repository.catalog import Consistency, describe_excluded
 
 #: A replica wins over a newer backup that is flawed or unavailable, unless it is behind by more than this.
 MAX_REPLICA_LAG_SECONDS = 86_400.0
@@ -94,7 +94,7 @@ class Candidate:
         title = f"backup {self.short_name}" if self.kind == Kind.BACKUP else f"the {self.kind} on node {self.node}"
         notes = [f"by node {self.node}" if self.is_legacy else "", self.flaw, self.unavailable]
         notes += ["from before its data were last replaced"] if self.is_off_branch else []
-        notes += [f"without {exclusions.describe(e.excluded)} of {e.label}" for e in self.entries if e.excluded]
+        notes += [f"without {describe_excluded(e.excluded)} of {e.label}" for e in self.entries if e.excluded]
         time = f" of {timestamps.format(self.time)}" if self.time else ""
         return title + time + (f" ({', '.join(filter(None, notes))})" if any(notes) else "")
 
@@ -404,3 +404,8 @@ def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --
                 f"the newest backup, {last.short_id}, is worse than an older one, {backup.short_id} ({defects}); {hint}"
             )
     return last
+
+
+def use_flag(claim: str, copy: str) -> str:
+    """Returns the arguments by which the owner chooses a copy."""
+    return shell_command("--use", f"{claim}={copy}")

@@ -1,8 +1,10 @@
 """Parses what restic 0.14 to 0.18 print about errors and damage, and writes its path patterns. Pure."""
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 
 import orjson
 
@@ -17,6 +19,7 @@ CONFIG_RETRY = r"Stat\(<config/>\) returned error, retrying after \S+: (.*)\n"
 OUT_OF_MEMORY = rb"(?m)^(fatal error: .*(out of memory|cannot allocate memory)|runtime/cgo: pthread_create failed)"
 #: Linux allows 2 MiB by default.
 MAX_ARGUMENT_BYTES = 1 << 20
+MAX_NAMED_FILES = 20
 
 
 @dataclass(frozen=True)
@@ -135,3 +138,10 @@ def failure_reason(errors: str) -> str:
     if causes and f"{NO_CONFIG}: context canceled" in errors:
         return last_lines(f"{NO_CONFIG}: {causes[-1]}")
     return last_lines(errors)
+
+
+def describe_unreadable(errors: Mapping[str, str]) -> str:
+    names = [path[:200] or "." for path in islice(errors, MAX_NAMED_FILES)]
+    more = f" and {len(errors) - len(names)} more" if len(errors) > len(names) else ""
+    reason = next(iter(errors.values()))[-200:]
+    return escape_control_chars(f"these are missing or damaged: {', '.join(names)}{more} ({reason})")

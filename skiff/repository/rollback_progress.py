@@ -9,8 +9,10 @@ from apimachinery import Obj
 from component_base.suggested_commands import shell_command
 from diagnostics.why.objects import field
 from skiff.errors import CommandError
-from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
+from skiff.repository.saved_objects import SavedObject
 
+#: The ResourceQuota that keeps a namespace's pods stopped during `skiff rollback`.
+ROLLBACK_QUOTA = "skiff-rollback"
 PROGRESS = "backup.skiff.dev/rollback"
 #: A rollback sets and removes this annotation of a workload, so that its controller stops backing off.
 WAKE_UP = "backup.skiff.dev/restarted"

@@ -27,6 +27,7 @@ from skiff.node.config import settings
 from skiff.operations import inventory
 from skiff.repository import rollback_progress
 from skiff.repository.archive import STORE
+from skiff.repository.saved_objects import VOLUMES, SavedObject
 from skiff.restore import restore_source
 from skiff.restore.namespace import (
     cluster_dependencies,
@@ -40,7 +41,7 @@ from skiff.restore.namespace import (
     served_versions,
     widened_access,
 )
-from skiff.restore.namespace.namespace_restore_plan import CREATED_BY_RESTORE, VOLUMES, SavedObject
+from skiff.restore.namespace.namespace_restore_plan import CREATED_BY_RESTORE
 from skiff.restore.restore_context import RestoreContext, SavedVolume
 
 #: How many objects CREATED_BY_RESTORE names at most, so that it fits into the annotations. Others need --include.

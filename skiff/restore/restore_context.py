@@ -9,6 +9,7 @@ from typing import Protocol
 from apimachinery import Obj
 from contracts.backup_manifests import Manifest, ManifestVolume
 from kubelet.volumes.local_path_store import ClaimRecord
+from skiff.backup import unpacking
 from skiff.node.config import node_state
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
@@ -17,8 +18,8 @@ from skiff.operations.file_move_journal import Move
 from skiff.repository.catalog import NodeBackup
 from skiff.repository.repository import Backups
 from skiff.repository.restic import RepositoryAccess
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace.namespace_copy import CopyPlan
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.restore.node import node_restore
 
 
@@ -103,7 +104,7 @@ class RestoreContext:
     other_worker: str = ""
     #: By volume, the backup from which this node restores it.
     chosen: dict[str, Manifest] = field(default_factory=dict)
-    backup: node_restore.UnpackedBackup = field(init=False)
+    backup: unpacking.UnpackedBackup = field(init=False)
     plan: node_restore.RestorePlan | None = None
     #: See `namespace_restore.read`; and those that are created.
     stored_objects: Sequence[SavedObject] = ()

@@ -25,7 +25,7 @@ from kubelet.volumes.local_path_store import (
     REPLACED,
     LocalPathVolumeStore,
 )
-from skiff.backup import exclusions, images
+from skiff.backup import exclusions, images, unpacking
 from skiff.errors import CommandError
 from skiff.lifecycle import teardown
 from skiff.node import workflow
@@ -145,7 +145,7 @@ def _fetch(context: RestoreContext) -> None:
         context.backup = etcd_snapshot.as_backup(options.file, context.layout, staging / "backup")
         context.report("the etcd snapshot is undamaged, and of this cluster")
     elif not options.volumes_only:
-        context.backup = node_restore.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
+        context.backup = unpacking.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
         context.report("the backup's datastore and keys are undamaged")
 
 

@@ -12,13 +12,14 @@ from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
 from contracts.volume_records import Branch
 from kubelet.volumes.local_path_store import DELETED, LocalPathVolumeStore, TrashedVolume
 from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.backup import unpacking
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.config.settings import Layout
 from skiff.operations import file_move_journal
 from skiff.repository import branches, credentials, recovery_choice, repository_check
 from skiff.repository.catalog import CLUSTER_FILE
-from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind
+from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, use_flag
 from skiff.repository.repository import Backups, prune_lock
 from skiff.repository.restic import Restic
 from skiff.restore.node import node_restore
@@ -126,7 +127,7 @@ def unpacked_datastore(context: RestoreContext, manifest: Manifest, node: str, n
         with prune_lock(layout, context.report, is_reader=True):
             restic = Restic(context.backups.access(manifest, node), None, context.report, may_rebuild_index=False)
             restic.restore(manifest.node(node).snapshot, [CLUSTER_FILE], staging)
-        context.manifest, context.backup = manifest, node_restore.unpack(staging / CLUSTER_FILE, staging / "backup")
+        context.manifest, context.backup = manifest, unpacking.unpack(staging / CLUSTER_FILE, staging / "backup")
         yield
     finally:
         file_move_journal.remove(staging)
@@ -151,11 +152,6 @@ def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:
     """Returns False if a restore is from another cluster, whose nodes cannot get their volumes back."""
     found = [backups.find(snapshot)] if snapshot else backups.list()
     return any(manifest.clusterId == node_state.load(layout).cluster_id for manifest in found)
-
-
-def use_flag(claim: str, copy: str) -> str:
-    """Returns the arguments by which the owner chooses a copy."""
-    return shell_command("--use", f"{claim}={copy}")
 
 
 def host_path_command(

@@ -1,15 +1,9 @@
-"""`python -m skiff.rootless.node_mounts STATE LOGS CACHE FLAG…`: prepares a rootless node's namespaces, and runs `skiff up`.
-
-It prints one line when the node is ready. It exits when its stdin closes, and the kernel then kills all other processes
-in the PID namespace.
-"""
+"""Which of the host's files a rootless node sees, and the mounts that give it its own."""
 
 import os
-import sys
-import threading
 from pathlib import Path
 
-from component_base import mount_table, subprocesses
+from component_base import mount_table
 from component_base.mounting import MS_BIND, MS_REC, MS_SHARED, mount
 from skiff.rootless import cgroups
 
@@ -74,29 +68,11 @@ def _check_v2_controllers() -> None:
         raise OSError(f"the cgroup controllers {', '.join(cgroups.CONTROLLERS)} were not all delegated")
 
 
-def _exit_with_stdin() -> None:
-    os.read(0, 1)
-    os._exit(0)
-
-
-def main() -> None:
-    watcher = threading.Thread(target=_exit_with_stdin, daemon=True)
-    watcher.start()
-    os.umask(0o022)
-    try:
-        _mount_files(*map(Path, sys.argv[1:4]))
-        if cgroups.is_v2():
-            _check_v2_controllers()
-        else:
-            _mount_v1_cgroups()
-        mount("", "/", "", MS_REC | MS_SHARED)
-    except OSError as error:
-        sys.exit(f"cannot prepare the node's namespaces: {error}")
-    if subprocesses.run(subprocesses.python_command("skiff", "up", *sys.argv[4:]), input=b"", stdout=2).returncode:
-        sys.exit(1)
-    os.write(1, b"ready\n")
-    watcher.join()
-
-
-if __name__ == "__main__":
-    main()
+def prepare(state: Path, logs: Path, cache: Path) -> None:
+    """Mounts the node's directories and cgroups in the namespaces of this process. Raises OSError."""
+    _mount_files(state, logs, cache)
+    if cgroups.is_v2():
+        _check_v2_controllers()
+    else:
+        _mount_v1_cgroups()
+    mount("", "/", "", MS_REC | MS_SHARED)

@@ -16,10 +16,9 @@ from kubeclient.rest import MERGE_PATCH
 from skiff.errors import CommandError
 from skiff.operations.cluster import NODES, Cluster, Volume, describe_claims, is_declared_off, is_ready
 from skiff.repository import recovery_choice, repository_check
-from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
+from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError, use_flag
 from skiff.repository.repository import Backups, cluster_id_of
 from skiff.repository.volume_backups import recorded_replica
-from skiff.restore.restore_source import use_flag
 from skiff.volumes.agent.volumes import Inventory, NodeVolumes
 from skiff.volumes.placement import Placement
 

@@ -16,7 +16,6 @@ from contracts.backup_manifests import Manifest
 from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
 from contracts.volume_records import LIVE, REPLICA, RESTORED, Branch, Copy, DiskReport, Hold, Replica
 from kubelet.volumes.local_path_store import DELETED
-from skiff.backup import exclusions
 from skiff.errors import CommandError
 from skiff.operations import inventory
 from skiff.operations.agent_client import Agent, AgentError
@@ -24,7 +23,7 @@ from skiff.operations.agent_connection import printable
 from skiff.operations.claimed_operation import ClaimedOperation
 from skiff.operations.cluster import Volume, describe_claims, is_declared_off, is_ready
 from skiff.repository import branches, manifests, repository_check
-from skiff.repository.catalog import Consistency, VolumeBackup
+from skiff.repository.catalog import Consistency, VolumeBackup, describe_excluded
 from skiff.repository.repository import Backups, cluster_id_of
 from skiff.repository.volume_backups import open_backups, reading
 from skiff.volumes import copying, drain, node_loss, preconditions, volume_pods
@@ -430,7 +429,7 @@ class Preparation:
             return False
         if saved.is_excluded or destination != self._source:
             advice = "choose an older backup" if saved.is_excluded else "restore it in place, and then migrate it"
-            excluded = exclusions.describe(saved.excluded)
+            excluded = describe_excluded(saved.excluded)
             raise CommandError(f"PVC {volume.claim} would lose {excluded}, which the backup excludes; {advice}")
         return True
 

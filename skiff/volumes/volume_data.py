@@ -5,7 +5,6 @@ import secrets
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from itertools import islice
 from pathlib import Path
 
 import msgspec
@@ -14,7 +13,6 @@ from msgspec.structs import replace
 from component_base import mount_table
 from component_base.clock import SystemClock
 from component_base.durability import make_directories, rename, write_private
-from component_base.logs import escape_control_chars
 from contracts.backup_manifests import is_held_after_restore
 from contracts.volume_records import Branch
 from kubelet.volumes.local_path_store import (
@@ -29,6 +27,7 @@ from kubelet.volumes.local_path_store import (
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import exclusions
 from skiff.backup.capture import changes
+from skiff.backup.capture.changes import SCRATCH
 from skiff.backup.capture.scan import CaptureError
 from skiff.errors import CommandError
 from skiff.node.config import settings
@@ -41,14 +40,12 @@ from skiff.operations.file_move_journal import Move
 from skiff.repository.catalog import Consistency, NodeBackup, VolumeBackup
 from skiff.repository.disk_reserve import NoSpaceError
 from skiff.repository.restic import Restic, ResticError
+from skiff.repository.restic_output import describe_unreadable
 from skiff.sized_volumes import xfs
 from skiff.sized_volumes.pool import Pool
 
 #: Inside the volumes directory, so that a complete volume appears by a rename.
 STAGING = ".incoming"
-#: For captured changes and rehearsals. On the volumes' filesystem, so that files can be reflinked.
-SCRATCH = ".skiff-scratch"
-MAX_NAMED_FILES = 20
 MIN_SPARSE_BYTES = 1 << 20
 _IGNORED = "lost+found", STAGING, SCRATCH, POOL, storage_checks.VOLUMES_MARKER
 
@@ -197,13 +194,6 @@ def extract(restic: Restic, volume: VolumeBackup, name: str, staging: Path, room
     if any(error.endswith(("no space left on device", "disk quota exceeded")) for error in unreadable.values()):
         raise NoSpaceError(f"{staging.parent} has too little free space for it")
     return unreadable
-
-
-def describe_unreadable(errors: Mapping[str, str]) -> str:
-    names = [path[:200] or "." for path in islice(errors, MAX_NAMED_FILES)]
-    more = f" and {len(errors) - len(names)} more" if len(errors) > len(names) else ""
-    reason = next(iter(errors.values()))[-200:]
-    return escape_control_chars(f"these are missing or damaged: {', '.join(names)}{more} ({reason})")
 
 
 def _relative(errors: Mapping[str, str]) -> dict[str, str]:

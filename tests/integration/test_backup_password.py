@@ -65,7 +65,7 @@ class Site(LocalCluster):
         self.new.write_text(NEW)
         monkeypatch.setattr(scan, "SETTLE_NS", 0)
         monkeypatch.setattr(node_parts, "relay", lambda *_: nullcontext())
-        monkeypatch.setattr(NodeBackups, "_restic", lambda _, to, is_relayed: nullcontext(Restic(to, None, print)))
+        monkeypatch.setattr(NodeBackups, "open_restic", lambda _, to, is_relayed: nullcontext(Restic(to, None, print)))
 
     def schedule_with_cheap_keys(self) -> None:
         create_repository(self.main, OLD)

@@ -15,7 +15,7 @@ from apimachinery import Obj
 from component_base import privileges
 from component_base.durability import write_private
 from skiff.node.host import mounts
-from skiff.repository.archive import BackupSummary
+from skiff.operations.backup_summary import BackupSummary
 from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
 

@@ -282,7 +282,7 @@ def test_many_tags_do_not_multiply_in_the_listing(site: Site, monkeypatch: pytes
         content = RepositoryKey(restic.key()).encrypt(json.dumps(snapshot).encode(), os.urandom(16))
         assert post(gateway, "snapshots", content) == 200
     assert len(restic.snapshots()) == 1
-    monkeypatch.setattr("skiff.backup.capture.scan.memory_limit", lambda: 2 * MIB)
+    monkeypatch.setattr("skiff.operations.node_memory.memory_limit", lambda: 2 * MIB)
     with pytest.raises(ResticError, match="worker-w cannot be listed: its snapshots take more than 2 MiB"):
         restic.snapshots()
 
@@ -315,7 +315,7 @@ def test_only_the_readers_of_another_workers_repository_have_a_memory_limit(
 def test_restics_excess_is_an_error_of_that_repository(
     site: Site, monkeypatch: pytest.MonkeyPatch, script: str, message: str
 ) -> None:
-    monkeypatch.setattr("skiff.backup.capture.scan.memory_limit", lambda: 2 * MIB)
+    monkeypatch.setattr("skiff.operations.node_memory.memory_limit", lambda: 2 * MIB)
     stand_in_for_restic(monkeypatch, script)
     with pytest.raises(ResticError, match=f"worker-w: restic check {message}"):
         site.repository.restic("w").check()

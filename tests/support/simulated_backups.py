@@ -28,19 +28,19 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff import readiness
 from skiff.__main__ import root
-from skiff.backup import cluster_backup
+from skiff.backup import cluster_backup, unpacking
+from skiff.backup.unpacking import UnpackedBackup
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.operations.backup_summary import BackupSummary
 from skiff.operations.cluster import Volume
 from skiff.repository import credentials
-from skiff.repository.archive import STORE, BackupSummary
+from skiff.repository.archive import STORE
 from skiff.repository.catalog import CLUSTER_FILE
 from skiff.repository.repository import Repository
 from skiff.repository.restic import RepositoryAccess, Restic
 from skiff.restore.namespace import namespace_restore, restore_outcome
 from skiff.restore.namespace.namespace_restore_plan import manifest_for_restore
-from skiff.restore.node import node_restore
-from skiff.restore.node.node_restore import UnpackedBackup
 from skiff.restore.pvc import claim_restore
 from skiff.restore.restore_context import RestoreContext
 from skiff.restore.rollback import objects, pod_quota
@@ -74,7 +74,7 @@ class Site:
         monkeypatch.setattr(Restic, "__init__", lambda *_, **__: None)
         monkeypatch.setattr(Restic, "restore", self._download)
         monkeypatch.setattr("skiff.backup.images.saved_ids", lambda *_: set())
-        monkeypatch.setattr(node_restore, "unpack", self._unpack)
+        monkeypatch.setattr(unpacking, "unpack", self._unpack)
         monkeypatch.setattr(cluster_backup, "save_selection", self._save_selection)
         monkeypatch.setattr(claim_restore, "restore_volumes", self._restore_volumes)
         monkeypatch.setattr(claim_restore, "restore_exactly", self._restore_exactly)

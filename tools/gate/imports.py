@@ -4,7 +4,14 @@ import re
 from pathlib import Path
 
 #: Nearly every command uses these, so that says nothing about its feature.
-_SHARED_BY_COMMANDS = "skiff.node.", "skiff.commands.", "skiff.ctl."
+_SHARED_BY_COMMANDS = (
+    "skiff.node.",
+    "skiff.lifecycle.",
+    "skiff.health.",
+    "skiff.support_bundle.",
+    "skiff.commands.",
+    "skiff.ctl.",
+)
 
 
 def related_files(root: Path) -> dict[str, set[str]]:

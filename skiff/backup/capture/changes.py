@@ -19,19 +19,19 @@ from component_base.durability import write_private
 from component_base.safe_paths import remove_tree
 from skiff.backup.capture.scan import (
     ENTRY_BYTES,
-    MAX_MEMORY_BYTES,
-    MIN_MEMORY_BYTES,
     CaptureError,
     Entry,
     Scan,
     changed_entries,
     is_excluded,
-    memory_limit,
     open_entry,
     walk,
 )
+from skiff.operations.node_memory import MAX_MEMORY_BYTES, MIN_MEMORY_BYTES, memory_limit
 from skiff.repository.restic_output import listed_name
 
+#: For captured changes and rehearsals. On the volumes' filesystem, so that files can be reflinked.
+SCRATCH = ".skiff-scratch"
 FILES, PATHS = "files", "paths"
 _FICLONE = 0x40049409
 _CHUNK_BYTES = 4 << 20

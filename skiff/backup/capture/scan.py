@@ -16,6 +16,7 @@ import msgspec
 from component_base import sparse_files
 from component_base.clock import SystemClock
 from component_base.safe_paths import TreeCursor, open_beneath, open_regular
+from skiff.operations import node_memory
 
 #: Timestamps can be as coarse as a second, and write(2) sets them before it copies the data.
 SETTLE_NS = 2 * 10**9
@@ -24,10 +25,8 @@ MAX_WRITE_NS = 600 * 10**9
 MAX_SCAN_SECONDS = 3600
 #: restic works by path, and the directory that it restores to needs the rest of PATH_MAX.
 MAX_PATH_BYTES = 3500
-#: The memory for the entries of one scan of a pod's volumes: a million take about 300 MB.
-MAX_MEMORY_BYTES, ENTRY_BYTES = 1 << 30, 170
-#: On a small node, a scan gets only this share of the memory, but at least MIN_MEMORY_BYTES.
-MEMORY_SHARE, MIN_MEMORY_BYTES = 0.125, 200 << 20
+#: What an entry takes of `memory_limit`, besides its path: a million take about 300 MB.
+ENTRY_BYTES = 170
 BLOCK_BYTES = 512
 #: An entry was removed or replaced after its directory was listed.
 VANISHED = errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ESTALE
@@ -95,12 +94,6 @@ class Entries(MutableMapping[str, Entry]):
         return Entries({path: self.packed[path] for path in paths})
 
 
-def memory_limit() -> int:
-    """Returns the bytes that the entries of a pod's volumes may take on this node."""
-    share = int(MEMORY_SHARE * os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"))
-    return min(MAX_MEMORY_BYTES, max(MIN_MEMORY_BYTES, share))
-
-
 class RacyWindow(msgspec.Struct, frozen=True):
     """Selects the files whose content may change without a new ctime, which Git calls racily clean.
 
@@ -126,7 +119,7 @@ class Scan:
     #: If a `Tracker` keeps it current: the only paths that may differ from its copy, with all their hard links.
     suspects: set[str] | None = None
     excluded: Collection[str] = ()
-    max_memory_bytes: int = field(default_factory=memory_limit)
+    max_memory_bytes: int = field(default_factory=node_memory.memory_limit)
     is_too_large: bool = False
     memory_bytes: int = 0
     has_long_paths: bool = False
@@ -210,7 +203,9 @@ def scan(
     """
     window = racy_window(volume, mapped_inodes)
     result = Scan(
-        window, excluded=excluded, max_memory_bytes=memory_limit() - sum(other.memory_bytes for other in others)
+        window,
+        excluded=excluded,
+        max_memory_bytes=node_memory.memory_limit() - sum(other.memory_bytes for other in others),
     )
     shared = earlier.packed if isinstance(earlier, Entries) else {}
     for path, listed in walk(volume, excluded):

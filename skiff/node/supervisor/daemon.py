@@ -10,33 +10,28 @@ import contextlib
 import logging
 import os
 import signal
-import sys
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from subprocess import DEVNULL
 
 import msgspec
 
-from component_base import logs, privileges, subprocesses
+from component_base import privileges, subprocesses
 from component_base.async_subprocesses import start_subprocess
 from component_base.backoff import Backoff, exponential_delay
 from component_base.clock import Clock, SystemClock
-from component_base.file_locks import file_lock
-from component_base.flags import FlagSet
 from component_base.processes import describe_exit, terminate_pid, wait_for_pid
 from component_base.tasks import restart_on_failure, spawn
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, image_pull_environment, settings
 from skiff.node.config.component_processes import ComponentProcess
-from skiff.node.config.settings import DEFAULT_STATE, Layout
+from skiff.node.config.settings import Layout
 from skiff.node.host import shared_mounts, storage_checks, systemd
 from skiff.node.host.probe import ReadinessProber
 from skiff.node.sandbox.manager import SandboxManager, is_sandboxed
 from skiff.node.supervisor import (
     cni_switch,
-    inherited_state,
     launch,
     liveness,
     log_rotation,
@@ -415,26 +410,3 @@ async def supervise(layout: Layout, finish: bool) -> None:
         for task in tasks:
             task.cancel()
         layout.supervisor_pid.unlink(missing_ok=True)
-
-
-def main() -> int:
-    flags = FlagSet("supervisor", "keep the components of a cluster on this host running")
-    flags.string("state-dir", str(DEFAULT_STATE), "directory that holds the cluster's state")
-    flags.boolean("finish", False, "run `skiff up` once the components have started, as after a boot")
-    values = flags.parse(sys.argv[1:])
-    logs.setup("supervisor", 0)
-    # With --foreground, or after an earlier version's supervisor, nothing was reset. Variables, limits and priority may
-    # then be deliberate, as in a unit's drop-in, but these would break pods.
-    os.umask(inherited_state.UMASK)
-    for name in systemd.SESSION_VARIABLES:
-        os.environ.pop(name, None)
-    privileges.disable_core_dumps(os.getpid(), reversibly=True)
-    privileges.set_oom_score_adj(os.getpid(), component_processes.DAEMON_OOM_SCORE_ADJ)
-    layout = Layout.of(Path(values["state-dir"]))
-    # Two supervisors would start each component twice. The kernel frees the lock when this process ends or becomes the
-    # next one.
-    with file_lock(layout.locks / "supervisor.lock", wait=False) as acquired:
-        if not acquired:
-            raise SystemExit("supervisor: another supervisor is already running for this node")
-        asyncio.run(supervise(layout, values["finish"]))
-    return 0

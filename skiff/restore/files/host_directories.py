@@ -12,7 +12,6 @@ from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath
 from kubeclient.kubeconfig import KubeConfigError
 from skiff.backup import coverage, exclusions, host_paths
-from skiff.backup.agent_service import NodeBackups
 from skiff.backup.node_parts import serve_part
 from skiff.backup.schedule_status import backup_lock
 from skiff.errors import CommandError
@@ -27,6 +26,7 @@ from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.repository import Backups, prune_lock
 from skiff.repository.restic import Restic
 from skiff.restore.files import host_path_restore
+from skiff.restore.files.agent_service import NodeRestores
 from skiff.restore.files.host_path_restore import Content, Request
 from skiff.restore.namespace import pinned_workloads
 from skiff.restore.restore_context import RestoreContext
@@ -61,7 +61,7 @@ async def check(request: Request, api: Cluster) -> Content:
     if name not in nodes and name != api.node_name:
         raise CommandError(f"{name} is not a node of this cluster; choose one of `kubectl get nodes` with --to")
     async with api.agent(name, nodes.get(name)) as agent:
-        return await agent.call(NodeBackups.check_host_path, request)
+        return await agent.call(NodeRestores.check_host_path, request)
 
 
 def has_files(context: RestoreContext, entry: ManifestVolume) -> bool:
@@ -89,7 +89,7 @@ async def restore(backups: Backups, manifest: Manifest, source: str, requests: l
         await asyncio.to_thread(_restore_here, api.layout, backups, manifest, source, requests, api.report)
         return
     async with serve_part(api, backups, manifest, source, node) as (agent, access):
-        await agent.call(NodeBackups.restore_host_paths, access, requests)
+        await agent.call(NodeRestores.restore_host_paths, access, requests)
 
 
 def _restore_here(

@@ -37,6 +37,7 @@ from skiff.repository import file_destination
 from skiff.repository.catalog import VolumeBackup
 from skiff.repository.disk_reserve import NoSpaceError
 from skiff.repository.restic import Restic
+from skiff.repository.restic_output import describe_unreadable
 from skiff.volumes import volume_data
 
 #: Begins the name of the directory that has a download, and afterwards what that has replaced.
@@ -168,7 +169,7 @@ def _extract(layout: Layout, restic: Restic, request: Request, work: Path) -> No
             reason = str(error).replace(str(point.resolve()), str(work.resolve().parent))
             raise CommandError(f"{request.target} is not restored: {reason}") from error
     if unreadable:
-        raise CommandError(f"{request.target} is not restored: {volume_data.describe_unreadable(unreadable)}")
+        raise CommandError(f"{request.target} is not restored: {describe_unreadable(unreadable)}")
 
 
 def _entries(directory: Path) -> set[str]:

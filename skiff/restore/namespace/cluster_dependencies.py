@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 
 from apimachinery import Obj
 from diagnostics.why.objects import field
+from skiff.repository.saved_objects import CLAIMS, CRDS, INGRESSES, VOLUMES, SavedObject
 from skiff.restore.namespace.copy_ownership import HELM_NAMESPACE
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, CRDS, INGRESSES, VOLUMES, SavedObject
 
 _RBAC = "rbac.authorization.k8s.io"
 _CLUSTER_ROLES, _CLUSTER_BINDINGS = f"clusterroles.{_RBAC}", f"clusterrolebindings.{_RBAC}"

@@ -13,7 +13,7 @@ from apimachinery import Obj
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from contracts.load_balancers import has_pool_addresses
 from diagnostics.why.objects import field
-from skiff.restore.namespace.namespace_restore_plan import INGRESSES, SavedObject
+from skiff.repository.saved_objects import INGRESSES, SavedObject
 
 #: The volume types whose data belong to one pod or namespace. All others count as shared, also future ones.
 _PRIVATE_VOLUMES = {

@@ -12,7 +12,7 @@ from apimachinery import Obj
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from contracts import applysets
 from diagnostics.why.objects import field
-from skiff.restore.namespace.namespace_restore_plan import VOLUMES, SavedObject
+from skiff.repository.saved_objects import VOLUMES, SavedObject
 
 HELM_NAMESPACE = "meta.helm.sh/release-namespace"
 

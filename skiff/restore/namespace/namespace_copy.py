@@ -14,18 +14,10 @@ from diagnostics.why.objects import field
 from kinds.resources import RESOURCES
 from kubelet.volumes.local_path_store import is_local_path_volume
 from skiff.errors import CommandError
+from skiff.repository.saved_objects import CLAIMS, CRDS, INGRESSES, SCALED, TEMPLATE_PATHS, VOLUMES, SavedObject
 from skiff.restore.namespace import copy_ownership
 from skiff.restore.namespace.copy_hazards import Original, has_own_load_balancer_ip
-from skiff.restore.namespace.namespace_restore_plan import (
-    CLAIMS,
-    CRDS,
-    INGRESSES,
-    SCALED,
-    TEMPLATE_PATHS,
-    VOLUMES,
-    SavedObject,
-    renamed,
-)
+from skiff.restore.namespace.namespace_restore_plan import renamed
 
 #: The node selector of a stopped DaemonSet, and the scheduling gate of a stopped pod.
 STOPPED = "backup.skiff.dev/stopped"

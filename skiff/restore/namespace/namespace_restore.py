@@ -19,11 +19,13 @@ from etcd_raft.entry import snapshot_items
 from kubeclient.discovery import DiscoveryCache
 from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from skiff.backup.unpacking import UnpackedBackup
 from skiff.errors import CommandError
 from skiff.node import restrictions
 from skiff.node.config.settings import ClusterSettings
 from skiff.operations import inventory
 from skiff.repository.archive import STORE
+from skiff.repository.saved_objects import CLAIMS, INGRESSES, VOLUMES, SavedObject
 from skiff.restore.namespace import (
     cluster_dependencies,
     namespace_restore_plan,
@@ -32,9 +34,8 @@ from skiff.restore.namespace import (
     workload_state,
 )
 from skiff.restore.namespace.copy_hazards import has_own_load_balancer_ip
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, INGRESSES, OWNERS_PENDING, VOLUMES, SavedObject
+from skiff.restore.namespace.namespace_restore_plan import OWNERS_PENDING
 from skiff.restore.namespace.restore_outcome import load_balancer_ips
-from skiff.restore.node.node_restore import UnpackedBackup
 
 #: Failed objects are retried, since a CRD, ServiceAccount or webhook that they need may only just have been created.
 RETRY_DELAYS = 0.0, 0.5, 1.0, 2.0, 4.0

@@ -3,52 +3,39 @@
 import copy
 import re
 import uuid
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 from pathlib import Path
-
-import msgspec
 
 from apimachinery import Obj
 from contracts.local_path_volumes import node_affinity_for
-from contracts.third_party_ingress_annotations import restricts_access
 from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
-from diagnostics.why.objects import field as value_at
-from kubeclient.paths import path_segment
 from kubelet.volumes.local_path_store import is_local_path_volume, is_sized_volume, volume_source
 from skiff.errors import CommandError
 from skiff.operations import inventory
+from skiff.repository.rollback_progress import ROLLBACK_QUOTA
+from skiff.repository.saved_objects import (
+    CLAIMS,
+    CRDS,
+    DATA_RESOURCES,
+    VOLUMES,
+    SavedObject,
+)
 from skiff.restore.namespace import workload_state
 
-CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
-#: Cluster-scoped resources of which a namespace may need some objects.
-CLUSTER_SCOPED = "namespaces", CRDS, VOLUMES
-SCALED = "deployments.apps", "statefulsets.apps", "replicasets.apps", "replicationcontrollers"
-TEMPLATE_PATHS = {
-    **dict.fromkeys((*SCALED, "daemonsets.apps", "jobs.batch"), "spec.template"),
-    "cronjobs.batch": "spec.jobTemplate.spec.template",
-}
 #: Marks an object whose owner references are still to be restored.
 OWNERS_PENDING = "backup.skiff.dev/owners-pending"
 #: Marks a Namespace that a restore has created, and not yet given its credentials and grants. The value has the ID
 #: of the backup, so that only a repetition of that restore continues. Once a run has ended, further lines have the
 #: RESOURCE/NAME of those that it could not create, and the mark holds only for these.
 CREATED_BY_RESTORE = "backup.skiff.dev/created-by-restore"
-#: The ResourceQuota that keeps a namespace's pods stopped during `skiff rollback`.
-ROLLBACK_QUOTA = "skiff-rollback"
 _TRANSIENT = {"events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io"}
 #: Their controllers create them again, except for what `workload_state` selects.
 _DERIVED = {
     "pods", "replicasets.apps", "controllerrevisions.apps", "jobs.batch", "endpointslices.discovery.k8s.io",
     "resourceclaims.resource.k8s.io",
 }  # fmt: skip
-#: These start no pods and grant no access. They precede quotas, which may have been lowered since they were created.
-_DATA = *CLUSTER_SCOPED, CLAIMS, "serviceaccounts", "secrets", "configmaps"
-#: Resources that restrict workloads. CNI providers have their own kinds, such as ciliumnetworkpolicies.cilium.io.
-_RESTRICTIONS = re.compile(r"namespaces|limitranges|resourcequotas|\w*networkpolicies\..*")
 #: What follows the restrictions, before all other resources.
 _PREREQUISITES = "roles.rbac.authorization.k8s.io", "rolebindings.rbac.authorization.k8s.io", "services"
-INGRESSES = "ingresses.networking.k8s.io"
 _JOB_UID_LABELS = "controller-uid", "batch.kubernetes.io/controller-uid"
 #: With these, a Service gets or shares a particular IP address or DNS name.
 _ADDRESS_ANNOTATION = re.compile(
@@ -59,84 +46,6 @@ _STALE_ANNOTATIONS = (
     "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node",
     "kubernetes.io/service-account.uid",
 )  # fmt: skip
-
-
-@dataclass(frozen=True, slots=True)
-class SavedObject:
-    """An object of a backup. `resource` is PLURAL.GROUP, or PLURAL in the core group."""
-
-    resource: str
-    body: Obj
-    #: The revisions, pods and Jobs that are created just before this workload, and only if it is missing.
-    dependents: tuple["SavedObject", ...] = ()
-
-    @property
-    def name(self) -> str:
-        return self.body["metadata"]["name"]
-
-    @property
-    def namespace(self) -> str:
-        return self.body["metadata"].get("namespace", "")
-
-    @property
-    def pod_spec(self) -> Obj | None:
-        """That of a pod, or of a workload's template."""
-        if self.resource in TEMPLATE_PATHS:
-            return value_at(self.body, f"{TEMPLATE_PATHS[self.resource]}.spec")
-        return self.body.get("spec") if self.resource == "pods" else None
-
-    def uses_claim(self, name: str) -> bool:
-        """Returns whether this is a pod with that PVC, or a workload that can create one."""
-        names = [
-            value_at(volume, "persistentVolumeClaim.claimName") for volume in value_at(self.pod_spec, "volumes", ())
-        ]
-        templates = value_at(self.body, "spec.volumeClaimTemplates", ()) if self.pod_spec else ()
-        prefix = name.rpartition("-")[0]
-        return name in names or any(prefix == f"{value_at(each, 'metadata.name')}-{self.name}" for each in templates)
-
-    @property
-    def is_ephemeral_claim(self) -> bool:
-        owners = self.body["metadata"].get("ownerReferences") or ()
-        return self.resource == CLAIMS and any(owner.get("controller") and owner["kind"] == "Pod" for owner in owners)
-
-    @property
-    def collection(self) -> str:
-        version = self.body["apiVersion"]
-        namespace = self.body["metadata"].get("namespace")
-        scope = f"/namespaces/{namespace}" if namespace else ""
-        return f"/{'apis' if '/' in version else 'api'}/{version}{scope}/{self.resource.partition('.')[0]}"
-
-    @property
-    def path(self) -> str:
-        return f"{self.collection}/{path_segment(self.name)}"
-
-    @property
-    def is_restriction(self) -> bool:
-        return _RESTRICTIONS.fullmatch(self.resource) is not None
-
-    @property
-    def needs_restrictions(self) -> bool:
-        """Whether it may start pods, expose them, or let a tenant in."""
-        is_class = not self.namespace and self.resource.partition(".")[0].endswith("classes")
-        return self.resource not in _DATA and not (self.is_restriction or is_class)
-
-    @property
-    def is_open_ingress(self) -> bool:
-        """Whether it is an Ingress without access control, which would also serve the paths of a missing one."""
-        annotations = self.body["metadata"].get("annotations") or {}
-        return self.resource == INGRESSES and not any(restricts_access(*item) for item in annotations.items())
-
-    def is_named_by(self, include: Collection[str]) -> bool:
-        """Returns whether the values of --include have its RESOURCE or RESOURCE/NAME."""
-        return self.resource in include or str(self) in include
-
-    def copy(self) -> "SavedObject":
-        """Returns it with a body of its own. The API accepts objects too deep for deepcopy."""
-        return SavedObject(self.resource, msgspec.json.decode(msgspec.json.encode(self.body)), self.dependents)
-
-    def __str__(self) -> str:
-        """RESOURCE/NAME. The name of a Role can have control characters, but no percent sign."""
-        return f"{self.resource}/{self.name if self.name.isprintable() else path_segment(self.name)}"
 
 
 def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
@@ -184,7 +93,7 @@ def _with_dependents(owner: SavedObject, controlled: Sequence[SavedObject]) -> S
 
 
 def _creation_order(saved: SavedObject) -> tuple[int, ...]:
-    first = _PREREQUISITES if saved.needs_restrictions else _DATA
+    first = _PREREQUISITES if saved.needs_restrictions else DATA_RESOURCES
     rank = first.index(saved.resource) if saved.resource in first else len(first)
     # Such pods must become ready, for which they may need the other workloads.
     has_pods = any(dependent.resource == "pods" for dependent in saved.dependents)

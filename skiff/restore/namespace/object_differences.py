@@ -10,7 +10,8 @@ from apimachinery import Obj
 from component_base.logs import escape_control_chars
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, PREFERRED_IPS_ANNOTATION
 from skiff.repository.rollback_progress import WAKE_UP
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, OWNERS_PENDING, SavedObject, manifest_for_restore
+from skiff.repository.saved_objects import CLAIMS, SavedObject
+from skiff.restore.namespace.namespace_restore_plan import OWNERS_PENDING, manifest_for_restore
 
 #: Controllers, restores and rollbacks write these.
 VOLATILE_ANNOTATIONS = (

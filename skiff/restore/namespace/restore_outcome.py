@@ -14,7 +14,7 @@ from diagnostics.why.objects import field
 from diagnostics.why.text import join
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff import readiness
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, SCALED, SavedObject
+from skiff.repository.saved_objects import CLAIMS, SCALED, SavedObject
 
 POLL_SECONDS, PROGRESS_SECONDS = 0.5, 15.0
 MAX_DIAGNOSED = 10

@@ -15,7 +15,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from diagnostics.why.objects import field
 from kubeclient.rest import RestClient
-from skiff.restore.namespace.namespace_restore_plan import CRDS, SavedObject
+from skiff.repository.saved_objects import CRDS, SavedObject
 
 WEBHOOK_SECONDS = 30.0
 

@@ -18,8 +18,8 @@ from contracts import bootstrap_tokens
 from contracts.third_party_ingress_annotations import restricts_access
 from diagnostics.why.objects import field
 from kinds.core.service.validation import SOURCE_RANGES_ANNOTATION
+from skiff.repository.saved_objects import INGRESSES, TEMPLATE_PATHS, SavedObject
 from skiff.restore.namespace import object_differences
-from skiff.restore.namespace.namespace_restore_plan import INGRESSES, TEMPLATE_PATHS, SavedObject
 
 NETWORK_POLICIES = "networkpolicies.networking.k8s.io"
 _GATEWAY_API = "gateway.networking.k8s.io"

@@ -6,12 +6,14 @@ from pathlib import Path
 
 from apiserver.encryption.offline import decode_stored
 from etcd_raft.entry import snapshot_items
+from skiff.backup.unpacking import UnpackedBackup
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.config.settings import ENCRYPTION, Layout
+from skiff.operations.backup_summary import BackupSummary
 from skiff.pki import encryption
-from skiff.repository.archive import KEYS, STORE, BackupSummary
-from skiff.restore.node.node_restore import UnpackedBackup, current_settings
+from skiff.repository.archive import KEYS, STORE
+from skiff.restore.node.node_restore import current_settings
 
 _NAMESPACE = b"/registry/namespaces/kube-system"
 _VOLUMES = b"/registry/persistentvolumes/"

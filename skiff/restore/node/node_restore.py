@@ -23,6 +23,7 @@ from component_base.suggested_commands import shell_command
 from contracts.revocations import RevocationList
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.backup import config_files, datastore
+from skiff.backup.unpacking import UnpackedBackup
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ENCRYPTION, ClusterSettings, Layout
@@ -33,8 +34,7 @@ from skiff.node.membership import etcd_members
 from skiff.operations import file_move_journal
 from skiff.operations.file_move_journal import Move
 from skiff.pki import ca_rotation, certificates, encryption, file_transaction, incarnation, revocation
-from skiff.repository import archive
-from skiff.repository.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, BackupArchiveError, BackupSummary
+from skiff.repository.archive import KEYS, SETTINGS, STORE
 from skiff.restore.node import snapshot_rewrite
 from skiff.volumes import volume_data
 
@@ -48,22 +48,6 @@ _EXTERNAL_DATASTORE = (
     "warning: the external datastore is unchanged, so this host controls the cluster in it, with all its nodes. "
     "If you have restored that datastore, check `skiff token list` for revoked join tokens"
 )
-
-
-@dataclass(frozen=True, slots=True)
-class UnpackedBackup:
-    """A verified backup file."""
-
-    directory: Path
-    config: ClusterSettings
-    summary: BackupSummary
-
-    @property
-    def encryption_config(self) -> Path:
-        """The EncryptionConfiguration with which the snapshot can be read."""
-        custom_path = self.config.extra_config.get(encryption.FLAG)
-        saved = self.directory / KEYS / (CUSTOM_ENCRYPTION_CONFIG if custom_path else ENCRYPTION)
-        return Path(custom_path) if custom_path and not saved.exists() else saved
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,18 +83,6 @@ def staging_directory(layout: Layout) -> Iterator[Path]:
             file_move_journal.remove(layout.restore_staging)
         if not existed and not any(layout.state.iterdir()):
             layout.state.rmdir()
-
-
-def unpack(file: Path, directory: Path) -> UnpackedBackup:
-    """Extracts and verifies a backup file. Raises CommandError, OSError."""
-    try:
-        contents = archive.unpack(file, directory)
-        config = settings.load(directory / SETTINGS)
-    except (BackupArchiveError, CommandError) as error:
-        raise CommandError(f"{file} cannot be restored: {error}") from error
-    if config is None or config.role != "control-plane":
-        raise CommandError(f"{file} cannot be restored: it has no control-plane settings")
-    return UnpackedBackup(directory, config, contents.summary)
 
 
 def current_settings(layout: Layout) -> ClusterSettings | None:

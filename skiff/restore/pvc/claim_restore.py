@@ -18,18 +18,18 @@ from contracts.volume_records import LIVE, Branch, Hold, Repair
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import DELETED
 from skiff.backup import exclusions
-from skiff.backup.agent_service import NodeBackups
 from skiff.backup.node_parts import serve_part
 from skiff.errors import CommandError
 from skiff.operations import inventory
 from skiff.operations.cluster import Cluster, Volume, describe_claims, is_declared_off, is_ready, run
-from skiff.repository import branches, recovery_choice
-from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError
+from skiff.repository import branches, recovery_choice, saved_objects
+from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError, use_flag
 from skiff.repository.repository import Backups, cluster_id_of, prune_lock
+from skiff.repository.saved_objects import SavedObject
+from skiff.restore.files.agent_service import NodeRestores
 from skiff.restore.namespace import namespace_restore_plan
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.restore.restore_context import RestoreContext, SavedVolume
-from skiff.restore.restore_source import trash_candidate, use_flag
+from skiff.restore.restore_source import trash_candidate
 from skiff.volumes import node_loss, transfer
 from skiff.volumes.agent.volumes import Inventory, NodeVolumes
 
@@ -205,7 +205,7 @@ class _ClaimRestore:
         own = [volume for volume in own if options.namespace in ("", volume.claim.namespace)]
         if unknown := {*options.skip_volumes, *options.copies} - {str(volume.claim) for volume in own}:
             raise CommandError(f"node {options.node} has no PVC {min(unknown)}; see `skiff volumes status`")
-        objects = [SavedObject(namespace_restore_plan.VOLUMES, volume.body) for volume in own]
+        objects = [SavedObject(saved_objects.VOLUMES, volume.body) for volume in own]
         return [SavedVolume(obj, obj) for obj in objects]
 
     async def _find_deleted(self, claims: list[str]) -> list[tuple[str, Candidate]]:
@@ -366,7 +366,7 @@ class _ClaimRestore:
             if not manifest.node(name).worker:  # its part has the cluster's keys
                 raise CommandError("run `skiff restore --volumes-only --keep-volumes` on that control-plane node")
             async with serve_part(self._cluster, backups, manifest, name, name) as (agent, access):
-                await agent.call(NodeBackups.restore_images, access, manifest.node(name).snapshot)
+                await agent.call(NodeRestores.restore_images, access, manifest.node(name).snapshot)
         except (CommandError, OSError) as error:
             self._context.problems.append(f"the local images of node {name} are not restored: {error}")
 

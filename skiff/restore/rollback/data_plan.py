@@ -12,7 +12,7 @@ from kubelet.volumes.local_path_store import is_local_path_volume
 from skiff.backup import coverage, exclusions, host_paths
 from skiff.repository import manifests
 from skiff.repository.catalog import Consistency
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, VOLUMES, SavedObject
+from skiff.repository.saved_objects import CLAIMS, VOLUMES, SavedObject
 from skiff.restore.restore_context import SavedVolume
 
 

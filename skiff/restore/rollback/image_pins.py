@@ -13,8 +13,8 @@ from cri_shim.images.image_refs import parse_reference
 from diagnostics.why.objects import field
 from kubeclient.drain import is_mirror_pod
 from skiff.operations.inventory import HOSTNAME
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import workload_state
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 
 _DIGEST = re.compile(r"(?P<repository>.*@)?(?P<digest>sha256:[0-9a-f]{64})")
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from apimachinery import Obj
 from diagnostics.why.objects import field
 from skiff.operations.inventory import HOSTNAME
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.repository.saved_objects import SavedObject
 
 
 def choose(saved: Sequence[SavedObject], live: Sequence[SavedObject], earlier: Mapping[str, str]) -> dict[str, str]:

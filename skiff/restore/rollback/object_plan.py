@@ -8,12 +8,13 @@ from apimachinery import Obj
 from apimachinery.patch import merge_patch
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from diagnostics.why.objects import field
+from skiff.repository.saved_objects import CLAIMS, SavedObject
 from skiff.restore.namespace import object_differences, widened_access, workload_state
 from skiff.restore.namespace.copy_hazards import has_own_load_balancer_ip
 from skiff.restore.namespace.copy_ownership import helm_release
 from skiff.restore.namespace.namespace_copy import stop_patch
 from skiff.restore.namespace.namespace_restore import FIELD_MANAGER, PROGRESS_PENDING
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, SavedObject, manifest_for_restore, select
+from skiff.restore.namespace.namespace_restore_plan import manifest_for_restore, select
 from skiff.restore.namespace.object_differences import ASSIGNED_FIELDS, VOLATILE_ANNOTATIONS
 from skiff.restore.namespace.restore_outcome import load_balancer_ips
 from skiff.restore.namespace.widened_access import Widening

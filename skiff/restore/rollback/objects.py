@@ -14,10 +14,11 @@ from skiff.errors import CommandError
 from skiff.manifests import inventory
 from skiff.manifests.files import ManifestError
 from skiff.operations.cluster import Cluster
+from skiff.repository.saved_objects import CLAIMS, SCALED, VOLUMES, SavedObject
 from skiff.restore.namespace import cluster_dependencies, namespace_restore, object_differences, workload_state
 from skiff.restore.namespace.copy_ownership import helm_release
 from skiff.restore.namespace.namespace_copy import stop_patch
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, SCALED, VOLUMES, SavedObject, manifest_for_restore
+from skiff.restore.namespace.namespace_restore_plan import manifest_for_restore
 from skiff.restore.rollback import object_plan
 from skiff.restore.rollback.object_plan import JOBS, Action, Step
 from skiff.volumes.placement import controller_of

@@ -22,7 +22,6 @@ from contracts.volumes import VOLUMES
 from cri_shim.images.peer_images import SOURCE_NODE_LABELS
 from diagnostics.why.objects import field
 from skiff.backup import cluster_backup, host_paths, images
-from skiff.backup.agent_service import NodeBackups
 from skiff.backup.node_parts import serve_part
 from skiff.errors import CommandError
 from skiff.operations.claimed_operation import FAILURES, describe_failure
@@ -33,11 +32,12 @@ from skiff.repository.catalog import Consistency
 from skiff.repository.repository import Backups
 from skiff.repository.restic import Restic
 from skiff.repository.rollback_progress import Progress, describe_mismatch, progress_in
+from skiff.repository.saved_objects import CLAIMS, SavedObject
 from skiff.restore.files import host_directories
+from skiff.restore.files.agent_service import NodeRestores
 from skiff.restore.files.host_path_restore import Content
 from skiff.restore.namespace import namespace_restore, restore_outcome, served_versions, widened_access, workload_state
 from skiff.restore.namespace.namespace_copy import start_patch, stop_patch
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.restore.pvc import claim_restore
 from skiff.restore.restore_context import RestoreContext
 from skiff.restore.rollback import data_plan, image_pins, node_pins, object_plan, objects, pod_quota
@@ -397,7 +397,7 @@ class Rollback:
                     agent,
                     access,
                 ):
-                    await agent.call(NodeBackups.restore_images, access, self._manifest.node(node).snapshot)
+                    await agent.call(NodeRestores.restore_images, access, self._manifest.node(node).snapshot)
             except (CommandError, OSError) as error:
                 self._cluster.report(f"warning: the local images of node {node} are not restored: {error}")
 

@@ -18,8 +18,8 @@ from skiff.errors import CommandError
 from skiff.node import restrictions
 from skiff.operations import inventory
 from skiff.operations.cluster import Cluster
-from skiff.repository.rollback_progress import PROGRESS, WAKE_UP, Progress
-from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
+from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA, WAKE_UP, Progress
+from skiff.repository.saved_objects import SavedObject
 from skiff.volumes import volume_pods
 from skiff.volumes.placement import controller_of
 

@@ -22,11 +22,12 @@ from contracts.volume_records import Copy
 from kubelet.volumes import tree_updates
 from kubelet.volumes.local_path_store import ClaimRecord
 from kubelet.volumes.replica_journal import Journal
-from skiff.backup.capture.scan import CaptureError, memory_limit
+from skiff.backup.capture.scan import CaptureError
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 from skiff.operations import file_move_journal
+from skiff.operations.node_memory import memory_limit
 from skiff.operations.protocol import LARGE_RESULT, Data, rpc
 from skiff.repository.disk_reserve import MIN_FREE_INODES_FRACTION
 from skiff.volumes.agent import block_stream, differing_files

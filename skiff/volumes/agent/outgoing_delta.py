@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from component_base.sparse_files import Range
 from kubelet.volumes.tree_updates import Metadata
 from skiff.backup.capture.changes import inode_key
-from skiff.backup.capture.scan import ENTRY_BYTES, CaptureError, Entries, Entry, Scan, changed_entries, memory_limit
+from skiff.backup.capture.scan import ENTRY_BYTES, CaptureError, Entries, Entry, Scan, changed_entries
+from skiff.operations.node_memory import memory_limit
 from skiff.volumes.agent.block_stream import Encoder
 from skiff.volumes.agent.blocks import DIGEST, MAX_FILE_BLOCKS, MIN_BLOCK_BYTES, parse_digests
 from skiff.volumes.agent.delta_messages import (

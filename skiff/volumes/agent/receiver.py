@@ -18,16 +18,18 @@ from contracts.volume_records import REPLICA, Copy, CopyName
 from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup.capture.changes import FILES, PATHS, merge
-from skiff.backup.capture.scan import ENTRY_BYTES, CaptureError, memory_limit, walk
+from skiff.backup.capture.scan import ENTRY_BYTES, CaptureError, walk
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 from skiff.operations import file_move_journal
 from skiff.operations.agent_connection import printable
+from skiff.operations.node_memory import memory_limit
 from skiff.operations.protocol import LARGE_RESULT, rpc
 from skiff.repository.catalog import VolumeBackup
 from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.restic import RepositoryAccess, Restic
+from skiff.repository.restic_output import describe_unreadable
 from skiff.volumes import volume_data
 from skiff.volumes.agent import attribute_list, file_list, rsync
 from skiff.volumes.agent.file_list import Round
@@ -167,7 +169,7 @@ class Receiver:
         if not (staging / saved_name).is_dir():
             raise CommandError("the backup of this volume is not a directory")
         rename(staging / saved_name, work / volume)
-        return printable(volume_data.describe_unreadable(unreadable)) if unreadable else ""
+        return printable(describe_unreadable(unreadable)) if unreadable else ""
 
     @rpc("Receiver.seal")
     def seal(self, names: dict[str, Copy]) -> None:

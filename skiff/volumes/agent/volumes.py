@@ -26,10 +26,9 @@ from kubelet.volumes.local_path_store import (
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
 from skiff.operations import file_move_journal, running_transfers
-from skiff.operations.agent_connection import Connection, printable
+from skiff.operations.agent_connection import AgentSession, printable
 from skiff.operations.protocol import rpc
 from skiff.repository.disk_reserve import MIN_FREE_INODES_FRACTION
 from skiff.sized_volumes.pool import Draft, Pool
@@ -65,12 +64,9 @@ class Inventory(msgspec.Struct, frozen=True):
 
 
 @dataclass
-class Session:
-    """What the agent's services share."""
+class Session(AgentSession):
+    """What the agent's services for volumes share."""
 
-    layout: Layout
-    connection: Connection
-    cleanup: ExitStack
     #: By volume, the image that is reserved for its new copy. This session has its import lock.
     drafts: dict[str, Draft] = field(default_factory=dict)
     _locked: set[str] = field(default_factory=set)

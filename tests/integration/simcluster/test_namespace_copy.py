@@ -14,8 +14,8 @@ from apimachinery import Obj
 from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import copy_report, namespace_copy, namespace_restore, namespace_restore_plan
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.testing import Cluster
 from tests.integration.simcluster import test_workload_restore
 from tests.integration.simcluster.test_workload_restore import create, restore, template

@@ -17,8 +17,8 @@ from skiff.commands import volumes
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import namespace_restore, namespace_restore_plan
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.testing import Cluster
 
 ENFORCE = "pod-security.kubernetes.io/enforce"

@@ -9,8 +9,8 @@ from apimachinery import Obj
 from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import namespace_restore, namespace_restore_plan
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.testing import Cluster
 
 pytestmark = pytest.mark.slow

@@ -6,6 +6,7 @@ import json
 import sys
 from unittest.mock import patch
 
+from skiff.daemons import supervisor
 from skiff.node.config import component_processes
 from skiff.node.config.component_processes import ComponentProcess, Probe
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -31,4 +32,4 @@ if __name__ == "__main__":
     patch.object(daemon, "ReadinessProber", AlwaysReady).start()
     patch.object(component_processes, "processes", processes).start()
     launch.supervisor_command = command
-    sys.exit(daemon.main())
+    sys.exit(supervisor.main())

@@ -12,7 +12,7 @@ from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.operations.cluster import Cluster
 from skiff.repository import readers, rollback_progress
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.rollback import objects
 from skiff.testing import ClusterFactory
 from tests.support.simulated_backups import Site, claim, contents, obj, workload

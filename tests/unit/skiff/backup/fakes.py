@@ -178,7 +178,9 @@ class FakeNode(LocalCluster):
         for module in (restore_phases, repository, rehearsal, schedule_update, node_parts, receiver):
             monkeypatch.setattr(module, "Restic", self._open)
         monkeypatch.setattr(node_parts, "relay", lambda *_: nullcontext())
-        monkeypatch.setattr(NodeBackups, "_restic", lambda _, to, is_relayed: nullcontext(self.repositories[str(to)]))
+        monkeypatch.setattr(
+            NodeBackups, "open_restic", lambda _, to, is_relayed: nullcontext(self.repositories[str(to)])
+        )
         monkeypatch.setattr(receiver, "sync_filesystem", lambda _: None)
         monkeypatch.setattr(backends, "lacks_rclone", lambda _: False)
         monkeypatch.setattr(backends, "list_directories", lambda _: [Path(each).name for each in self.repositories])

@@ -24,7 +24,7 @@ from contracts.incarnation import SUSPENDED_KEY
 from contracts.volume_records import REPORTS_ANNOTATION
 from kubeclient.rest import JSON_PATCH
 from skiff.__main__ import root
-from skiff.backup import cluster_backup, datastore, schedule, schedule_status
+from skiff.backup import cluster_backup, datastore, schedule, schedule_status, unpacking
 from skiff.daemons.agent import bind_methods
 from skiff.errors import CommandError
 from skiff.health import cluster_backups
@@ -34,12 +34,12 @@ from skiff.node.host.preflight import Finding
 from skiff.node.membership.cluster_identity import CONFIG_MAP
 from skiff.operations import file_move_journal, inventory
 from skiff.operations.agent_client import AgentError
+from skiff.operations.backup_summary import BackupSummary
 from skiff.operations.cluster import Cluster
 from skiff.operations.protocol import METHODS
-from skiff.repository import archive, credentials, repository_lease
+from skiff.repository import credentials, repository_lease
 from skiff.repository.repository import Repository
 from skiff.repository.restic import RepositoryAccess
-from skiff.restore.node import node_restore
 from skiff.volumes.agent.volumes import Session
 
 #: Stands in for a method of an agent. It gets a function that runs the real one.
@@ -116,8 +116,8 @@ class LocalCluster:
         self.layout = self.add_node("a", "control-plane")
         self.config = settings.require(self.layout)
         self.cluster = Cluster(self.layout, cast(Any, self.api), print)
-        unpacked = node_restore.UnpackedBackup(directory, self.config, archive.BackupSummary(cluster_id="ours"))
-        monkeypatch.setattr(node_restore, "unpack", lambda *_: unpacked)
+        unpacked = unpacking.UnpackedBackup(directory, self.config, BackupSummary(cluster_id="ours"))
+        monkeypatch.setattr(unpacking, "unpack", lambda *_: unpacked)
         monkeypatch.setattr(datastore, "save", self._save_datastore)
         monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
         monkeypatch.setattr(inventory, "call_api", lambda _config, _layout, request: asyncio.run(request(self.api)))
@@ -149,9 +149,9 @@ class LocalCluster:
         self.api.add("/api/v1/nodes", {"metadata": metadata, "spec": {}, "status": status})
         return layout
 
-    def _save_datastore(self, _config: object, _layout: object, file: Path, _report: object) -> archive.BackupSummary:
+    def _save_datastore(self, _config: object, _layout: object, file: Path, _report: object) -> BackupSummary:
         file.write_text("datastore")
-        return archive.BackupSummary(cluster_id="ours")
+        return BackupSummary(cluster_id="ours")
 
     @asynccontextmanager
     async def _agent(self, name: str) -> AsyncIterator[Any]:

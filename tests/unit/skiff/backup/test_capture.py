@@ -256,7 +256,7 @@ def test_a_contradictory_scan_writes_nothing_through_a_link(volume: Path, below_
 
 
 def test_the_volumes_of_a_pod_share_one_limit_of_memory(volume: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scan, "MAX_MEMORY_BYTES", 2000)
+    monkeypatch.setattr("skiff.operations.node_memory.MAX_MEMORY_BYTES", 2000)
     (volume / ("\U00010000" + "x" * 200)).touch()  # four bytes for each character
     first = scan.scan(volume, NONE)
     assert (first.is_too_large, scan.scan(volume, NONE, others=[first]).is_too_large) == (False, True)

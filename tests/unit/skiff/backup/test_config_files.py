@@ -13,6 +13,7 @@ from skiff.backup import config_files, datastore
 from skiff.commands.config_file import schema
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
+from skiff.operations.backup_summary import BackupSummary
 from skiff.repository import archive
 from tests.unit.skiff.restore.node.test_restore import contents, make_node, no_slow_parts, skiff  # noqa: F401 - autouse
 
@@ -26,9 +27,9 @@ def change(layout: Layout, **fields: Any) -> None:
 
 @pytest.fixture
 def old(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Layout:
-    async def fetch(_config: Any, _layout: Any, target: Path) -> archive.BackupSummary:
+    async def fetch(_config: Any, _layout: Any, target: Path) -> BackupSummary:
         write_private(target, b"")
-        return archive.BackupSummary(cluster_id="ours")
+        return BackupSummary(cluster_id="ours")
 
     monkeypatch.setattr(datastore, "_fetch_snapshot", fetch)
     node = make_node(tmp_path / "old", "a")

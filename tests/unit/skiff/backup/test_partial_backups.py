@@ -15,7 +15,7 @@ from skiff.compose import backup_advice
 from skiff.errors import CommandError
 from skiff.repository import catalog
 from skiff.repository.catalog import NodeBackup, VolumeBackup
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.rollback import data_plan
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, persistent_volume, saved_volume, shop_pod
 
@@ -66,7 +66,7 @@ def test_a_snapshot_without_its_volume_does_not_pass_for_an_empty_one() -> None:
 
 
 def test_the_captured_paths_are_limited_by_their_number(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.backup.capture.scan.MAX_MEMORY_BYTES", 1000)
+    monkeypatch.setattr("skiff.operations.node_memory.MAX_MEMORY_BYTES", 1000)
     restic = Mock(write_output=lambda _, descriptor: os.write(descriptor, b"x\0" * 100))
     with pytest.raises(CommandError, match="too many files"):
         saved_files.SavedFiles(restic, "pvc-1", VolumeBackup(snapshot="2", changes="3")).verify()

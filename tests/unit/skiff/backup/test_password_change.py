@@ -127,7 +127,9 @@ class Site(FakeNode):
         for module in (repository, schedule_update):
             monkeypatch.setattr(module, "Restic", lambda access, *_, **__: self.client(access, access.password))
         monkeypatch.setattr(repository_keys, "KeyCommands", lambda of, password, _: self.client(of.access, password))
-        monkeypatch.setattr(NodeBackups, "_restic", lambda _, to, is_relayed: nullcontext(self.client(to, to.password)))
+        monkeypatch.setattr(
+            NodeBackups, "open_restic", lambda _, to, is_relayed: nullcontext(self.client(to, to.password))
+        )
         monkeypatch.setattr(backends, "connect", lambda access: nullcontext(self.repositories[str(access)]))
         monkeypatch.setattr(password_change, "POLL_SECONDS", 0)
         self.add_node("w")

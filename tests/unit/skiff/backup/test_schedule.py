@@ -11,6 +11,7 @@ from skiff.node.config import backup_schedule
 from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.supervisor import periodic_tasks
+from skiff.operations.backup_summary import BackupSummary
 from skiff.repository import archive, retention
 from tests.support.manual_clock import ManualClock
 
@@ -25,7 +26,7 @@ def wanted(tmp_path: Path) -> BackupSchedule:
 
 def save(wanted: BackupSchedule, now: float, cluster: str = "ours", *defects: str) -> Path:
     path = backup_schedule.backup_path(wanted, now)
-    archive.write_archive(path, {}, archive.BackupSummary(cluster_id=cluster, defects=frozenset(defects)))
+    archive.write_archive(path, {}, BackupSummary(cluster_id=cluster, defects=frozenset(defects)))
     return path
 
 

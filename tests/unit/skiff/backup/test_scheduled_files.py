@@ -16,10 +16,11 @@ from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ClusterSettings, Layout, Role
 from skiff.node.host import storage_checks
 from skiff.operations import inventory
+from skiff.operations.backup_summary import BackupSummary
 from skiff.repository import archive
 from tests.unit.skiff.restore.node.test_restore import skiff
 
-SUMMARY = archive.BackupSummary(cluster_id="ours")
+SUMMARY = BackupSummary(cluster_id="ours")
 
 
 class Host:
@@ -47,7 +48,7 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    def save(_config: Any, _layout: Any, file: Path, _report: Any) -> archive.BackupSummary:
+    def save(_config: Any, _layout: Any, file: Path, _report: Any) -> BackupSummary:
         file.unlink(missing_ok=True)
         archive.write_archive(file, {}, SUMMARY)
         return SUMMARY

@@ -27,14 +27,14 @@ from skiff.repository import (
     repository,
     repository_check,
     repository_lease,
+    saved_objects,
     worker_passwords,
 )
 from skiff.repository.repository import Backups
 from skiff.repository.restic import RepositoryAccess
 from skiff.repository.retention import RetentionPolicy
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore import restore_source
-from skiff.restore.namespace import namespace_restore_plan
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.restore.node import node_restore
 from skiff.restore.pvc import claim_restore
 from skiff.restore.restore_context import RestoreContext, RestoreOptions, SavedVolume
@@ -187,7 +187,7 @@ async def plan_restore(cluster: SimulatedCluster, backups: Backups, claim: str, 
     saved = [body for path, body in objects.items() if path.startswith(VOLUMES) and str(Volume(body).claim) == claim]
     assert saved, f"selected a backup without {claim}"
     bodies = saved[0], cluster.bound().get(claim, Volume(saved[0])).body
-    context.cluster_volumes = [SavedVolume(*(SavedObject(namespace_restore_plan.VOLUMES, body) for body in bodies))]
+    context.cluster_volumes = [SavedVolume(*(SavedObject(saved_objects.VOLUMES, body) for body in bodies))]
     command = claim_restore._ClaimRestore(cluster, context)
     [target] = await command.locate_all()
     choices: list[recovery_choice.Choice] = []

@@ -8,8 +8,7 @@ import pytest
 
 from contracts.backup_manifests import Manifest
 from skiff.repository import records, retention
-from skiff.repository.rollback_progress import PROGRESS
-from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA
+from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA
 from tests.unit.skiff.backup_model import commands
 from tests.unit.skiff.backup_model.machine import CLAIMS, BackupMachine
 from tests.unit.skiff.backup_model.model import DAY, Policy

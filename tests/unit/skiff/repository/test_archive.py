@@ -15,8 +15,9 @@ from skiff.commands.restore import RestorePrompts
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.operations.backup_summary import BackupSummary
 from skiff.repository import archive
-from skiff.repository.archive import BackupArchiveError, BackupSummary
+from skiff.repository.archive import BackupArchiveError
 from skiff.restore import restore_phases
 from skiff.restore.restore_context import RestoreOptions
 

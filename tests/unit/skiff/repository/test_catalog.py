@@ -12,12 +12,12 @@ import pytest
 from contracts.backup_manifests import Manifest
 from skiff.backup.capture.scan import scan
 from skiff.errors import CommandError
-from skiff.repository import catalog, manifests, recovery_choice
+from skiff.repository import catalog, manifests, recovery_choice, saved_objects
 from skiff.repository.catalog import NodeBackup
 from skiff.repository.restic import RepositoryAccess, Restic
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore import restore_source
 from skiff.restore.namespace import namespace_restore_plan
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.restore.restore_context import RestoreOptions
 from tests.unit.skiff.backup.fakes import manifest, saved_volume
 
@@ -71,7 +71,7 @@ def saved(resource: str, name: str, namespace: str = "ns", owner: str = "", **fi
 def test_data_precede_workloads_and_finished_work_is_not_repeated() -> None:
     expected = [
         saved("namespaces", "ns", ""),
-        saved(namespace_restore_plan.CRDS, "databases.example.com", ""),
+        saved(saved_objects.CRDS, "databases.example.com", ""),
         saved("persistentvolumes", "pvc-1", "", spec={"claimRef": {"namespace": "ns"}}),
         saved("persistentvolumeclaims", "data", owner="Database", spec={"volumeName": "pvc-1"}),
         saved("secrets", "password", owner="Database"),

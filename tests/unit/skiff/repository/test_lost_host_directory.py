@@ -16,8 +16,8 @@ from skiff.errors import CommandError
 from skiff.node.host import clock
 from skiff.repository import repository_lease
 from skiff.repository.retention import PREDECESSOR_SECONDS, RetentionPolicy, expired_manifests
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore import namespace_phases
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.restore.restore_context import RestoreOptions
 from tests.unit.component_base.test_clock_steps import Machine
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, saved_volume

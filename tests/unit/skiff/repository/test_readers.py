@@ -24,9 +24,9 @@ from skiff.lifecycle import teardown
 from skiff.operations import inventory
 from skiff.repository import readers, repository_writer
 from skiff.repository.repository import Backups
-from skiff.repository.rollback_progress import PROGRESS, Progress
+from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA, Progress
+from skiff.repository.saved_objects import VOLUMES, SavedObject
 from skiff.restore.namespace import namespace_restore
-from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA, VOLUMES, SavedObject
 from tests.support.waiting import eventually
 from tests.unit.skiff.backup.fakes import FakeNode
 

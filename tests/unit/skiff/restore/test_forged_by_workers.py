@@ -13,9 +13,9 @@ from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.repository import backup_deletion, manifests, saved_volumes
 from skiff.repository.catalog import NodeBackup, VolumeBackup
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import cluster_dependencies
 from skiff.restore.namespace.copy_ownership import HELM_NAMESPACE
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.restore.rollback import image_pins
 from tests.unit.skiff.backup.fakes import manifest, saved_volume
 

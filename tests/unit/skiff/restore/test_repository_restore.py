@@ -20,16 +20,16 @@ from skiff.errors import CommandError
 from skiff.lifecycle import teardown
 from skiff.node.config import node_state
 from skiff.operations import file_move_journal, inventory
+from skiff.operations.backup_summary import BackupSummary
 from skiff.repository import credentials, repository_check, worker_passwords
-from skiff.repository.archive import BackupSummary
 from skiff.repository.catalog import VolumeBackup
 from skiff.repository.disk_reserve import NoSpaceError
 from skiff.repository.records import Record
 from skiff.repository.repository import Backups
 from skiff.repository.restic import RepositoryAccess, ResticError
+from skiff.repository.saved_objects import VOLUMES, SavedObject
 from skiff.restore import restore_phases
 from skiff.restore.namespace import namespace_restore
-from skiff.restore.namespace.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.restore.restore_context import RestoreOptions
 from skiff.volumes import volume_data
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, persistent_volume, shop_pod

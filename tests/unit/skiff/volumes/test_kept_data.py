@@ -12,6 +12,7 @@ from component_base.durability import write_private
 from contracts.local_path_volumes import node_affinity_for
 from contracts.volume_records import REPORTS_ANNOTATION, Hold, VolumeRecord, generation_proof
 from kubelet.volumes.local_path_store import DELETED, REPLACED, ClaimRecord, LocalPathVolumeStore
+from skiff.repository import saved_objects
 from skiff.restore.namespace import namespace_restore_plan
 from skiff.restore.pvc import claim_restore
 from skiff.restore.pvc.claim_restore import _ClaimRestore, _Target
@@ -77,7 +78,7 @@ async def test_a_volume_that_was_deleted_twice_has_its_last_data(fake: FakeClust
     for text, time, reason in (("first", times[0], DELETED), ("last", times[1], DELETED), ("other", 300, REPLACED)):
         write_private(store.directory / "pvc-1/file", text.encode())
         store.delete("pvc-1", time, reason)
-    volume = namespace_restore_plan.SavedObject("persistentvolumes", fake.volume().body)
+    volume = saved_objects.SavedObject("persistentvolumes", fake.volume().body)
     context = Mock(options=RestoreOptions(), cluster_volumes=[SavedVolume(volume, volume)], problems=[])
     restore = _ClaimRestore(fake, context)
     [target] = await restore.locate_all()

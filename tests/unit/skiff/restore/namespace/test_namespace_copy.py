@@ -7,8 +7,8 @@ import pytest
 
 from apimachinery import Obj
 from skiff.errors import CommandError
+from skiff.repository.saved_objects import CLAIMS, CRDS, INGRESSES, VOLUMES, SavedObject
 from skiff.restore.namespace import namespace_copy
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, CRDS, INGRESSES, VOLUMES, SavedObject
 
 
 def saved(resource: str, name: str, metadata: Obj | None = None, **fields: Any) -> SavedObject:

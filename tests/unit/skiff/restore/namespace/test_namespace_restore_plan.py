@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from skiff.errors import CommandError
+from skiff.repository.saved_objects import CLAIMS, INGRESSES, VOLUMES, SavedObject
 from skiff.restore.namespace import namespace_restore_plan as plan
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, INGRESSES, VOLUMES, SavedObject
 from tests.unit.skiff.backup.fakes import persistent_volume
 
 

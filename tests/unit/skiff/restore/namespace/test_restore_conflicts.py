@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from skiff.errors import CommandError
+from skiff.repository.saved_objects import VOLUMES, SavedObject
 from skiff.restore.namespace.namespace_restore import check_conflicts
-from skiff.restore.namespace.namespace_restore_plan import VOLUMES, SavedObject
 from tests.unit.skiff.backup.fakes import persistent_volume
 
 

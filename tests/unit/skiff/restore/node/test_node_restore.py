@@ -17,8 +17,8 @@ from skiff.lifecycle import teardown
 from skiff.node.config import node_state
 from skiff.node.host import storage_checks
 from skiff.operations import file_move_journal
+from skiff.operations.backup_summary import BackupSummary
 from skiff.repository import credentials
-from skiff.repository.archive import BackupSummary
 from skiff.repository.records import Record
 from skiff.restore import restore_phases
 from skiff.restore.node import node_restore

@@ -33,11 +33,12 @@ from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout
 from skiff.node.host import storage_checks
 from skiff.operations import file_move_journal, inventory
+from skiff.operations.backup_summary import BackupSummary
 from skiff.pki import certificates, file_transaction, incarnation
 from skiff.repository import archive
 from skiff.repository.catalog import NodeBackup
+from skiff.repository.saved_objects import CLAIMS, SavedObject
 from skiff.restore.namespace import namespace_restore
-from skiff.restore.namespace.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.restore.node import snapshot_rewrite
 from skiff.volumes import volume_data
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -79,7 +80,7 @@ def saved(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def back_up(node: Layout) -> Path:
     files = {str(path.relative_to(node.state)): path for path in (node.settings, *node.pki.rglob("*.*"))}
-    summary = archive.BackupSummary(cluster_id="ours", volumes=("pvc-1",))
+    summary = BackupSummary(cluster_id="ours", volumes=("pvc-1",))
     archive.write_archive(node.state / "saved.tar", {**files, archive.STORE: node.etcd / WAL}, summary)
     return node.state / "saved.tar"
 
@@ -172,8 +173,8 @@ def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volum
         restore_readable=extract,
         unreadable_snapshots=[],
     )
-    for module in ("restore_phases", "repository"):
-        monkeypatch.setattr(f"skiff.backup.{module}.Restic", lambda *_, **__: restic)
+    for module in ("restore.restore_phases", "repository.repository"):
+        monkeypatch.setattr(f"skiff.{module}.Restic", lambda *_, **__: restic)
     monkeypatch.setattr(inventory, "call_api", lambda *_: [])
     write_private(node.state / "password", f"skiff-worker:{owner}:{'0' * 64}".encode())
     return [

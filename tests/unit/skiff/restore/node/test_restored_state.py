@@ -9,8 +9,8 @@ import pytest
 from contracts import revocations
 from contracts.revocations import Revocation, RevocationList
 from skiff.node.addons.bootstrap_manifests import config_map
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import namespace_restore
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
 from skiff.restore.node import snapshot_rewrite
 from tests.unit.controller_manager.harness import merge
 

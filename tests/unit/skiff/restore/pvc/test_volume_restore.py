@@ -19,8 +19,9 @@ from contracts.volumes import VOLUMES
 from skiff.errors import CommandError
 from skiff.operations.claimed_operation import ClaimedOperation
 from skiff.repository import recovery_choice
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore import namespace_phases
-from skiff.restore.namespace.namespace_restore_plan import SavedObject, renamed
+from skiff.restore.namespace.namespace_restore_plan import renamed
 from skiff.restore.pvc import volume_restore
 from skiff.restore.restore_context import RestoreContext, SavedVolume
 from skiff.volumes import transfer

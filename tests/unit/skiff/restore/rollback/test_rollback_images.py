@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from apimachinery import Obj
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.rollback import image_pins
 
 OLD, OTHER, NEW = (f"sha256:{digit * 64}" for digit in "123")

@@ -4,7 +4,7 @@ import pytest
 
 from apimachinery import Obj
 from contracts.storage_operations import HostPath
-from skiff.restore.namespace.namespace_restore_plan import SavedObject
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.rollback import data_plan, node_pins
 from tests.unit.skiff.backup.fakes import saved_volume
 

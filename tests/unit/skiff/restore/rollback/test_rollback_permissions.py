@@ -3,7 +3,7 @@
 import pytest
 
 from apimachinery import Obj
-from skiff.restore.namespace.namespace_restore_plan import INGRESSES, SavedObject
+from skiff.repository.saved_objects import INGRESSES, SavedObject
 from skiff.restore.namespace.widened_access import NETWORK_POLICIES, find, unisolated_workloads
 from skiff.restore.rollback.object_plan import Action, Step, plan, staying_deleted
 

@@ -12,9 +12,9 @@ from contracts.backup_manifests import UNCHECKED, Manifest
 from contracts.volumes import VOLUMES
 from skiff.backup import cluster_backup, exclusions
 from skiff.errors import CommandError
-from skiff.repository.rollback_progress import PROGRESS, Progress
+from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA, Progress
+from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import served_versions
-from skiff.restore.namespace.namespace_restore_plan import ROLLBACK_QUOTA, SavedObject
 from skiff.restore.pvc import claim_restore
 from skiff.restore.restore_context import RestoreOptions
 from skiff.restore.rollback import objects, operation

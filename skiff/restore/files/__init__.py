@@ -1,0 +1,1 @@
+"""Restores host directories and images, and extracts single files from a backup."""

@@ -1,0 +1,52 @@
+"""A node's part of restoring images and host directories. The wire names are those of the class that once had them."""
+
+import asyncio
+from dataclasses import dataclass
+
+from component_base.durability import rename
+from component_base.rpc import RpcError
+from skiff.backup import images
+from skiff.backup.agent_service import SHORT_CALL_SECONDS, NodeBackups
+from skiff.backup.schedule_status import backup_lock
+from skiff.errors import CommandError
+from skiff.operations import file_move_journal
+from skiff.operations.agent_connection import AgentSession
+from skiff.operations.protocol import rpc
+from skiff.repository.catalog import IMAGES
+from skiff.repository.restic import RepositoryAccess
+from skiff.restore.files import host_path_restore
+
+
+@dataclass
+class NodeRestores:
+    _session: AgentSession
+
+    @rpc("NodeBackups.restore_images", timeout=None)
+    def restore_images(self, access: RepositoryAccess, snapshot: str) -> None:
+        """Loads the images in this node's part of a backup, through the relay."""
+        layout, report = self._session.layout, self._session.connection.report
+        staging = layout.backup_cache / "staging"
+        with backup_lock(layout, report), NodeBackups(self._session).open_restic(access, is_relayed=True) as restic:
+            file_move_journal.remove(staging)
+            restic.restore(snapshot, [IMAGES], staging)
+            if any((staging / IMAGES).glob("blobs/*/*")):
+                file_move_journal.remove(layout.restored_images)
+                (staging / IMAGES).chmod(0o700)
+                rename(staging / IMAGES, layout.restored_images)
+                try:
+                    for problem in asyncio.run(images.import_restored(layout, report)):
+                        report(f"warning: {problem}")
+                except RpcError as error:
+                    raise CommandError(f"{error.message}; `skiff up` there tries again") from error
+
+    @rpc("NodeBackups.check_host_path", timeout=SHORT_CALL_SECONDS)
+    def check_host_path(self, request: host_path_restore.Request) -> host_path_restore.Content:
+        """See `host_path_restore.check`."""
+        return host_path_restore.check(self._session.layout, request)
+
+    @rpc("NodeBackups.restore_host_paths", timeout=None)
+    def restore_host_paths(self, access: RepositoryAccess, requests: list[host_path_restore.Request]) -> None:
+        """Restores directories of this host, through the relay."""
+        layout, report = self._session.layout, self._session.connection.report
+        with backup_lock(layout, report), NodeBackups(self._session).open_restic(access, is_relayed=True) as restic:
+            host_path_restore.restore(layout, restic, requests, report)

@@ -1,0 +1,1 @@
+"""Holds only module names by which running nodes start programs; see `skiff.daemons`."""

@@ -17,6 +17,7 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
+from component_base.polling import poll
 from contracts import storage_operations as api
 from contracts.backup_manifests import Manifest
 from contracts.incarnation import RESUME_COMMAND
@@ -257,17 +258,17 @@ class PasswordChange:
         A reader may have listed the backups with the old password long before it registers.
         """
         cluster, earlier = self._cluster, await self._running_backups()
-        deadline, reported = cluster.clock.monotonic() + MAX_WAIT_SECONDS, set[str]()
-        while True:
+        reported = set[str]()
+        async for attempt in poll(cluster.clock, POLL_SECONDS, MAX_WAIT_SECONDS):
+            if not attempt.is_first:
+                earlier = {uid: name for uid, name in (await self._running_backups()).items() if uid in earlier}
             found = await cluster.retry(partial(readers.find_all, cluster.client))
             users = [*(f"backup {name}" for name in earlier.values()), *self._reading(found)]
-            if not users or cluster.clock.monotonic() >= deadline:
+            if not users or attempt.is_last:
                 break
             if not reported.issuperset(users):
                 reported.update(users)
                 cluster.report(f"waiting for {', '.join(users)}, which may use the old password")
-            await cluster.clock.sleep(POLL_SECONDS)
-            earlier = {uid: name for uid, name in (await self._running_backups()).items() if uid in earlier}
         problems = [f"backup {name} is still running; see `kubectl get clusterbackups`" for name in earlier.values()]
         return [*problems, *map(_STILL_READING.format, self._reading(found))]
 

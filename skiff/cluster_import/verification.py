@@ -20,6 +20,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base import subprocesses
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.tasks import for_each_concurrently
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE_PATCH, RestClient
@@ -99,12 +100,12 @@ def _start(node: ClusterSettings, staged: Layout, stack: ExitStack) -> dict[Path
 
 
 async def _wait_until_ready(client: RestClient, processes: dict[Path, subprocesses.Process], clock: Clock) -> None:
-    deadline = clock.monotonic() + START_TIMEOUT_SECONDS
-    while clock.monotonic() < deadline and all(process.poll() is None for process in processes.values()):
+    async for _ in poll(clock, POLL_SECONDS, START_TIMEOUT_SECONDS, final_attempt=False):
+        if any(process.poll() is not None for process in processes.values()):
+            break
         with suppress(StatusError, httpx.TransportError):
             await client.get_bytes("/readyz")
             return
-        await clock.sleep(POLL_SECONDS)
     lines = [f"{log.stem}: {line}" for log in processes for line in log.read_text(errors="replace").splitlines()[-5:]]
     raise CommandError("\n  ".join(["nothing was imported, since the API did not start on these data:", *lines]))
 
@@ -148,10 +149,11 @@ async def _compare_all(
             report(f"compared {compared} of {len(objects)} {'custom resources' if obj.is_custom else 'objects'}")
 
     await for_each_concurrently(objects, compare, CONCURRENCY)
-    deadline = clock.monotonic() + RETRY_SECONDS
-    while errors and clock.monotonic() < deadline:
-        await clock.sleep(POLL_SECONDS)
-        await for_each_concurrently(list(errors), compare, CONCURRENCY)
+    async for attempt in poll(clock, POLL_SECONDS, RETRY_SECONDS):
+        if not attempt.is_first:
+            await for_each_concurrently(list(errors), compare, CONCURRENCY)
+        if not errors:
+            break
     return sorted([*problems, *errors.values()])
 
 

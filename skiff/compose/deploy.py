@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
+from component_base.polling import poll
 from diagnostics.client import Reader, resource_path
 from diagnostics.why.collector import diagnose
 from diagnostics.why.report import format_diagnosis
@@ -97,11 +98,10 @@ class Deployer:
     async def create_namespace(self, document: Document) -> None:
         """Applies the Namespace, and waits for its ServiceAccount, without which no pod is admitted."""
         await self._client.patch(document.path, document.manifest, APPLY_PATCH, _APPLY)
-        deadline = self._clock.monotonic() + self._timeout
-        while not await self._client.find(f"{document.path}/serviceaccounts/default"):
-            if self._clock.monotonic() > deadline:
-                raise CommandError(f"namespace {document.name} gets no ServiceAccount; check `skiff status`")
-            await asyncio.sleep(POLL_SECONDS)
+        async for _ in poll(self._clock, POLL_SECONDS, self._timeout):
+            if await self._client.find(f"{document.path}/serviceaccounts/default"):
+                return
+        raise CommandError(f"namespace {document.name} gets no ServiceAccount; check `skiff status`")
 
     async def _apply_supporting(self, documents: Sequence[Document]) -> dict[str, Obj]:
         """Applies all documents but the workloads, and returns the stored objects by path."""
@@ -304,7 +304,7 @@ class Deployer:
     async def _wait(self, document: Document, revision: str, condition: str) -> str:
         """Waits for a condition of depends_on, and returns the service's state. Fails with the output of `why`."""
         start = reported = stable_at = self._clock.monotonic()
-        while True:
+        async for _ in poll(self._clock, POLL_SECONDS):
             workload = await self._client.get(document.path)
             pods = await self._pods(document, revision)
             await self._stop_if_completed(document, pods)
@@ -325,15 +325,15 @@ class Deployer:
                 return "is healthy" if is_checked else "is running"
             is_final = is_met(workload, "Failed") or any(map(has_failed, pods))
             if is_final or now - start > self._timeout:
-                diagnosis = await diagnose(Reader(self._client), workload, self._clock.now(), probe=False)
-                problem = "has failed" if is_final else f"is not ready after {self._timeout:g} s"
-                raise CommandError(f"service {document.service} {problem}.\n{format_diagnosis(diagnosis)}")
+                break
             if now - reported > PROGRESS_SECONDS:
                 self._report(f"waiting for {document.service}")
                 reported = now
             if self._on_wait:
                 self._on_wait(document.service, now - start)
-            await asyncio.sleep(POLL_SECONDS)
+        diagnosis = await diagnose(Reader(self._client), workload, self._clock.now(), probe=False)
+        problem = "has failed" if is_final else f"is not ready after {self._timeout:g} s"
+        raise CommandError(f"service {document.service} {problem}.\n{format_diagnosis(diagnosis)}")
 
 
 def start_id(workload: Obj | None) -> str:

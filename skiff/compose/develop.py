@@ -18,6 +18,7 @@ from typing import NoReturn
 import click
 
 from apimachinery import Obj
+from component_base.polling import poll
 from component_base.safe_paths import open_regular
 from component_base.task_groups import background_tasks
 from diagnostics.why.text import printable
@@ -207,10 +208,11 @@ class Watcher:
                 return states
 
     async def _wait_for_pinned_paths(self) -> None:
-        while paths := self._paths.redirected():
+        async for _ in poll(self._session.clock, CONTAINER_CHECK_SECONDS):
+            if not (paths := self._paths.redirected()):
+                return
             problem = f"{printable(str(paths[0]))} leads to another place now, so the watch has paused"
             self._warn_once(f"{problem}. A container may have made this symbolic link; {RESTART_HINT}")
-            await asyncio.sleep(CONTAINER_CHECK_SECONDS)
 
     async def _next_changes(self) -> set[Change]:
         """Waits for changes. Returns none after CONTAINER_CHECK_SECONDS."""

@@ -1,6 +1,5 @@
 """Finds and removes a Compose project's objects in a cluster. Methods raise CommandError or the client's errors."""
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -8,6 +7,7 @@ from dataclasses import dataclass
 from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
+from component_base.polling import poll
 from diagnostics.client import API_VERSIONS, Reader, resource_path
 from diagnostics.why.collector import diagnose
 from diagnostics.why.report import format_diagnosis
@@ -158,13 +158,13 @@ class ProjectObjects:
         await self.wait_until_gone(objects)
 
     async def wait_until_gone(self, objects: Sequence[Obj]) -> None:
-        clock = SystemClock()
-        deadline = clock.monotonic() + self.timeout
+        attempts = poll(SystemClock(), POLL_SECONDS, self.timeout)
         for path in map(path_of, objects):
-            while await self.client.find(path):
-                if clock.monotonic() > deadline:
-                    raise CommandError(f"{path} still exists after {self.timeout:g} s; see `skiffctl why`")
-                await asyncio.sleep(POLL_SECONDS)
+            async for _ in attempts:
+                if not await self.client.find(path):
+                    break
+            else:
+                raise CommandError(f"{path} still exists after {self.timeout:g} s; see `skiffctl why`")
 
     @asynccontextmanager
     async def one_off_pod(self, service: str, spec: Obj, labels: Obj | None = None) -> AsyncIterator[Obj]:
@@ -185,12 +185,13 @@ class ProjectObjects:
     async def wait_for_phase(self, pod: Obj, phase: str, purpose: str) -> None:
         """Waits for a one-off pod. Fails with "cannot PURPOSE" and the output of `why`."""
         clock = SystemClock()
-        deadline = clock.monotonic() + self.timeout
-        while (pod := await self.client.get(path_of(pod)))["status"].get("phase") != phase:
-            if pod["status"].get("phase") == "Failed" or has_failed(pod) or clock.monotonic() > deadline:
+        async for attempt in poll(clock, POLL_SECONDS, self.timeout):
+            pod = await self.client.get(path_of(pod))
+            if pod["status"].get("phase") == phase:
+                break
+            if pod["status"].get("phase") == "Failed" or has_failed(pod) or attempt.is_last:
                 diagnosis = await diagnose(Reader(self.client), pod, clock.now(), probe=False)
                 raise CommandError(f"cannot {purpose}.\n{format_diagnosis(diagnosis)}")
-            await asyncio.sleep(POLL_SECONDS)
 
     async def output_of(self, service: str, spec: Obj, purpose: str) -> str:
         """Runs a one-off pod, and returns its log."""

@@ -6,7 +6,9 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 
 from apimachinery import Obj
+from component_base.clock import SystemClock
 from component_base.hosts import join_host_port
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from kubeclient.rest import RestClient
 from skiff.compose.documents import SERVICE_LABEL, Document
@@ -80,12 +82,11 @@ async def find(client: RestClient, target: Target, documents: Sequence[Document]
     endpoints = _endpoints(documents)
 
     async def resolve(endpoint: Endpoint) -> None:
-        while True:
+        async for _ in poll(SystemClock(), POLL_SECONDS):
             endpoint.address = await _address(client, target, endpoint, nodes)
             if endpoint.address and (endpoint.protocol != "tcp" or await _accepts_connections(*endpoint.address)):
                 endpoint.is_listening = endpoint.protocol == "tcp"
                 return
-            await asyncio.sleep(POLL_SECONDS)
 
     with suppress(TimeoutError):
         async with asyncio.timeout(WAIT_SECONDS):

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 from functools import partial
 
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.port_owners import find_listening_process
 from component_base.processes import child_pids, read_text_or_empty
 from component_base.suggested_commands import shell_command
@@ -103,11 +104,12 @@ async def check_haproxy(node: ClusterSettings, layout: Layout, clock: Clock) -> 
 async def check_components(node: ClusterSettings | None, layout: Layout, clock: Clock) -> AsyncIterator[Result]:
     """Yields the state of each component. Without `node`, nothing is probed, and there are no findings."""
     probes = {planned.name: planned.probe for planned in processes(node, layout)} if node else {}
-    current = status.read(layout.status)
-    # A new supervisor needs a moment to adopt the running components.
-    while node and current and not current.all_ready and 0 <= clock.now() - current.started < SETTLE_SECONDS:
-        await clock.sleep(0.2)
+    async for _ in poll(clock, 0.2):
         current = status.read(layout.status)
+        # A new supervisor needs a moment to adopt the running components.
+        is_new = current and 0 <= clock.now() - current.started < SETTLE_SECONDS
+        if not (node and current and is_new) or current.all_ready:
+            break
     recorded = current.processes if current else []
     if node and not recorded:
         yield not_checked("components", f"{layout.status} is missing or damaged", "see `skiff logs supervisor`")

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from component_base.clock import Clock
+from component_base.polling import poll
 from skiff.node.host.preflight import Finding
 
 EXIT_CODES = {"ok": 0, "problem": 1, "unknown": 3}
@@ -92,10 +93,8 @@ def describe_error(error: BaseException) -> str:
 
 async def settle(attempt: Callable[[], Awaitable[Sequence[Result]]], clock: Clock) -> Sequence[Result]:
     """Repeats a check while it finds a problem, for up to SETTLE_SECONDS, and returns its last results."""
-    deadline = clock.monotonic() + SETTLE_SECONDS
-    while True:
+    async for _ in poll(clock, 1.0, SETTLE_SECONDS):
         results = await attempt()
-        has_problem = any(isinstance(result, Finding) and result.status == "problem" for result in results)
-        if not has_problem or clock.monotonic() >= deadline:
-            return results
-        await clock.sleep(1.0)
+        if not any(isinstance(result, Finding) and result.status == "problem" for result in results):
+            break
+    return results

@@ -7,6 +7,7 @@ import signal
 from pathlib import Path
 
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.processes import child_pids, start_ticks, terminate_pid, unix_listener_pid, wait_for_pid
 from component_base.safe_paths import walk_tree
 from component_base.suggested_commands import shell_command
@@ -63,12 +64,12 @@ async def _ensure_running(runtime: component_processes.ComponentProcess, layout:
         except OSError:
             await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
             raise
-    deadline = clock.monotonic() + START_TIMEOUT_SECONDS
-    while not unix_listener_pid(str(runtime.probe.socket)):
-        if not (start_ticks(pid) or launch.supervisor_pid(layout)) or clock.monotonic() >= deadline:
-            return False
-        await clock.sleep(0.1)
-    return True
+    async for _ in poll(clock, 0.1, START_TIMEOUT_SECONDS):
+        if unix_listener_pid(str(runtime.probe.socket)):
+            return True
+        if not (start_ticks(pid) or launch.supervisor_pid(layout)):
+            break
+    return False
 
 
 async def kill_remaining_containers(layout: Layout) -> None:

@@ -15,6 +15,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.conditions import find_condition, is_condition_true
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.tasks import for_each_concurrently, wait_for_first
 from contracts import planned_stop
 from contracts.load_balancers import DRAIN_SECONDS
@@ -140,16 +141,14 @@ class Handover:
     async def _move_traffic(self) -> None:
         self.report("moving this node's traffic to the other nodes")
         latest = math.inf if self.max_wait is None else self.clock.monotonic() + self.max_wait
-        deadline = min(latest, self.clock.monotonic() + WITHDRAW_SECONDS)
-        while True:
+        async for _ in poll(self.clock, POLL_SECONDS, min(latest - self.clock.monotonic(), WITHDRAW_SECONDS)):
             traffic = await self._call(self._inspect)
             if not traffic.has_other_node:
                 self.report("no other node is Ready any more")
                 return
             pending = sorted(traffic.pending_addresses | traffic.pending_endpoints)
-            if not pending or self.clock.monotonic() >= deadline:
+            if not pending:
                 break
-            await self.clock.sleep(POLL_SECONDS)
         if pending:
             listed = ", ".join(pending[:3]) + (f" and {len(pending) - 3} more" if pending[3:] else "")
             self.report(f"warning: the controller manager has not withdrawn {listed} in time; requests may fail")
@@ -176,7 +175,7 @@ class Handover:
         """
         quiet_since = self.clock.monotonic()
         known: set[tuple[str, int]] = set()
-        while True:
+        async for _ in poll(self.clock, POLL_SECONDS, deadline - quiet_since):
             flows = await asyncio.to_thread(self.list_flows)
             entering = [flow for flow in flows if flow.is_dnat and flow.destination in traffic.released_addresses]
             to_pods = [flow for flow in flows if flow.server in traffic.replaced_endpoints]
@@ -186,9 +185,9 @@ class Handover:
                 quiet_since = now
             known = clients
             active = new | {flow.client for flow in entering if flow.is_open}
-            if now >= deadline or (not active and now - quiet_since >= QUIET_SECONDS):
-                return len(active)
-            await self.clock.sleep(POLL_SECONDS)
+            if not active and now - quiet_since >= QUIET_SECONDS:
+                break
+        return len(active)
 
     async def _mark_pods_not_ready(self) -> None:
         """Does what the node lifecycle controller would do a minute later. The next kubelet overwrites it."""

@@ -14,6 +14,7 @@ import msgspec
 from component_base.clock import Clock
 from component_base.durability import rename, write_private
 from component_base.pki import spki_hash
+from component_base.polling import poll
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
@@ -425,9 +426,10 @@ async def _renew_credentials(existing: ClusterSettings, context: JoinContext) ->
     await _request_certificates(context)
     settings.save(layout.settings, context.node)
     if launch.restart_kubeconfig_users(layout, token_discovery.WORKER_KUBECONFIGS):  # they still use the old ones
-        deadline = clock.monotonic() + worker_certificates.APPROVAL_TIMEOUT_SECONDS
-        while not (layout.kubeconfigs / "kubelet.conf").exists() and clock.monotonic() < deadline:
-            await clock.sleep(worker_certificates.POLL_INTERVAL_SECONDS)
+        timeout = worker_certificates.APPROVAL_TIMEOUT_SECONDS
+        async for _ in poll(clock, worker_certificates.POLL_INTERVAL_SECONDS, timeout):
+            if (layout.kubeconfigs / "kubelet.conf").exists():
+                break
     return context.node
 
 

@@ -5,6 +5,7 @@ import os
 import signal
 
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
 from skiff.node.config.component_processes import processes
@@ -18,11 +19,12 @@ TIMEOUT_SECONDS = 120.0
 
 async def await_responses(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter) -> None:
     """Resumes stopped processes, and waits until the running ones respond. Raises CommandError."""
-    deadline = clock.monotonic() + TIMEOUT_SECONDS
     announced = set()
-    while silent := await _unresponsive(node, layout):
+    async for attempt in poll(clock, 1.0, TIMEOUT_SECONDS):
+        if not (silent := await _unresponsive(node, layout)):
+            return
         for name, pid in silent.items():
-            if clock.monotonic() >= deadline:
+            if attempt.is_last:
                 raise CommandError(
                     f"{name} does not respond: {hang_detection.sample([pid]).describe()}; see `skiff doctor`. "
                     f"To restart it, run `{shell_command('kill', '-KILL', pid)}` and `skiff up`"
@@ -33,7 +35,6 @@ async def await_responses(node: ClusterSettings, layout: Layout, clock: Clock, r
             elif name not in announced:
                 report(f"{name} does not respond; waiting for it")
                 announced.add(name)
-        await clock.sleep(1.0)
 
 
 async def _unresponsive(node: ClusterSettings, layout: Layout) -> dict[str, int]:

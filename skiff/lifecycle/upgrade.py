@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from component_base.clock import Clock
+from component_base.polling import poll
 from skiff.errors import CommandError
 from skiff.node.config.component_processes import ComponentProcess
 from skiff.node.config.settings import Layout
@@ -109,9 +110,8 @@ class NodeUpgrade:
         """Waits until the component stays ready. `old_pid` is a terminated process with the same command line."""
         previous = self._find(name)
         crashes = previous.restarts if previous is not None and old_pid else 0
-        deadline = self._clock.monotonic() + READY_TIMEOUT_SECONDS
         ready_since = None
-        while self._clock.monotonic() < deadline:
+        async for _ in poll(self._clock, POLL_SECONDS, READY_TIMEOUT_SECONDS, final_attempt=False):
             current = self._find(name)
             is_new = current is not None and current.pid != old_pid and tuple(current.argv) == tuple(command)
             if current is None or not is_new or current.state != "ready":
@@ -122,7 +122,6 @@ class NodeUpgrade:
                 return
             if current is not None and current.restarts - crashes > MAX_CRASHES:
                 break
-            await self._clock.sleep(POLL_SECONDS)
         raise CommandError(f"{name} did not become ready; {launch.log_tail(self._layout, name)}")
 
     def _find(self, name: str) -> ProcessStatus | None:

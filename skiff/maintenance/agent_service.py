@@ -3,7 +3,6 @@
 import secrets
 import shutil
 import sys
-import time
 from dataclasses import dataclass
 from typing import Annotated, Literal
 
@@ -12,6 +11,7 @@ import msgspec
 from component_base import subprocesses
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
+from component_base.polling import poll_blocking
 from component_base.source_version import source_hash
 from contracts.maintenance import MaintenanceType
 from skiff.errors import CommandError
@@ -187,11 +187,10 @@ class NodeMaintenance:
         uid = self._verify(proof, "start").uid
         command = subprocesses.python_command("skiff.storage.agent.maintenance_job", str(layout.state), uid)
         launch.start_detached(layout, command, maintenance_job.LOG_NAME)
-        deadline = SystemClock().monotonic() + START_SECONDS
-        while self._store.result(uid)[0] == JobState.PREPARED:
-            if SystemClock().monotonic() > deadline:
-                raise CommandError(f"its job does not start; see {layout.log_path(maintenance_job.LOG_NAME)} there")
-            time.sleep(POLL_SECONDS)
+        for _ in poll_blocking(SystemClock(), POLL_SECONDS, START_SECONDS):
+            if self._store.result(uid)[0] != JobState.PREPARED:
+                return
+        raise CommandError(f"its job does not start; see {layout.log_path(maintenance_job.LOG_NAME)} there")
 
     @rpc("NodeMaintenance.discard", timeout=CALL_SECONDS)
     def discard(self, proof: str) -> None:

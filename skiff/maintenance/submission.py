@@ -15,6 +15,7 @@ import msgspec
 
 from apimachinery.errors import StatusError, tolerate
 from component_base.durability import make_directories
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts import maintenance
 from contracts.maintenance import ClusterMaintenance, MaintenanceSpec
@@ -141,12 +142,9 @@ def _save_datastore(cluster: Cluster, version: str) -> Path:
 async def follow(operation: ClusterMaintenance, cluster: Cluster) -> None:
     """Prints an operation's progress until it has succeeded. Raises CommandError if it fails."""
     last_change = cluster.clock.monotonic()
-    while not operation.status.phase.is_final:
-        if cluster.clock.monotonic() - last_change > operation.spec.timeoutSeconds + SILENCE_SECONDS:
-            raise CommandError(f"the operation no longer reports; see `skiff status` and {maintenance.SHOW_COMMAND}")
-        await cluster.clock.sleep(POLL_SECONDS)
+    async for attempt in poll(cluster.clock, POLL_SECONDS):
         with suppress(StatusError, httpx.TransportError):  # the API may be down while a control-plane node restarts
-            current = await find_current(cluster)
+            current = operation if attempt.is_first else await find_current(cluster)
             if current is None or current.metadata.uid != operation.metadata.uid:
                 raise CommandError("the operation was cancelled")
             if current.status != operation.status:
@@ -154,5 +152,9 @@ async def follow(operation: ClusterMaintenance, cluster: Cluster) -> None:
             if current.status.message != operation.status.message and current.status.phase != Phase.FAILED:
                 cluster.report(printable(current.status.message))
             operation = current
+        if operation.status.phase.is_final:
+            break
+        if cluster.clock.monotonic() - last_change > operation.spec.timeoutSeconds + SILENCE_SECONDS:
+            raise CommandError(f"the operation no longer reports; see `skiff status` and {maintenance.SHOW_COMMAND}")
     if operation.status.phase != Phase.SUCCEEDED:
         raise CommandError(printable(operation.status.message))

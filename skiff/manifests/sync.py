@@ -12,6 +12,7 @@ from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
 from component_base.clock import Clock
 from component_base.logs import escape_control_chars
+from component_base.polling import poll
 from contracts.third_party_ingress_annotations import TRAEFIK_HINT
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.rest import RestClient
@@ -257,11 +258,10 @@ class _Pass:
         is_quota = (obj["apiVersion"], obj["kind"]) == ("v1", "ResourceQuota")
         if is_quota and not await restrictions.wait_for_quota(item.path, self._client, self._clock):
             raise ManifestError(restrictions.QUOTA_NOT_ENFORCED)
-        deadline = self._clock.monotonic() + CRD_SECONDS
-        while has_changed and obj["kind"] == "CustomResourceDefinition" and self._clock.monotonic() < deadline:
-            if is_condition_true(await self._client.get(item.path), "Established"):
-                break
-            await self._clock.sleep(0.1)
+        if has_changed and obj["kind"] == "CustomResourceDefinition":
+            async for _ in poll(self._clock, 0.1, CRD_SECONDS, final_attempt=False):
+                if is_condition_true(await self._client.get(item.path), "Established"):
+                    break
         self._add_applied(item, has_changed)
 
     async def _apply_chart(self, item: _Item, chart: Chart, rendered: str) -> None:

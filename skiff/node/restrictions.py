@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from apimachinery import Obj
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from kubeclient.rest import RestClient
 
@@ -69,10 +70,9 @@ def _minor_version(labels: Mapping[str, str]) -> float:
 
 async def wait_for_quota(path: str, client: RestClient, clock: Clock) -> bool:
     """Returns whether a ResourceQuota is in force within QUOTA_SECONDS: admission reads the limits from its status."""
-    deadline = clock.monotonic() + QUOTA_SECONDS
-    while True:
+    async for _ in poll(clock, 0.1, QUOTA_SECONDS):
         quota = await client.get(path)
         desired, enforced = ((quota.get(part) or {}).get("hard") or {} for part in ("spec", "status"))
-        if desired == enforced or clock.monotonic() >= deadline:
-            return desired == enforced
-        await clock.sleep(0.1)
+        if desired == enforced:
+            return True
+    return False

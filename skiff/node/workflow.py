@@ -13,6 +13,7 @@ from typing import Generic, TypeVar
 
 from component_base.clock import SystemClock
 from component_base.file_locks import file_lock
+from component_base.polling import poll_blocking
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 
@@ -46,19 +47,14 @@ def run(phases: Iterable[Phase[Context]], context: Context) -> None:
 @contextmanager
 def lock(layout: Layout, report: Reporter) -> Iterator[None]:
     """Waits until no other command is changing this node, and excludes others. Raises CommandError on a timeout."""
-    clock = SystemClock()
-    deadline = None
-    while True:
+    for attempt in poll_blocking(SystemClock(), POLL_SECONDS, LOCK_TIMEOUT_SECONDS):
         with try_lock(layout.command_lock) as acquired:
             if acquired:
                 yield
                 return
-        if deadline is None:
+        if attempt.is_first:
             report("waiting for another skiff command that is changing this node")
-            deadline = clock.monotonic() + LOCK_TIMEOUT_SECONDS
-        elif clock.monotonic() >= deadline:
-            raise CommandError(f"another skiff command still holds {layout.command_lock}; `lslocks` shows its PID")
-        asyncio.run(clock.sleep(POLL_SECONDS))
+    raise CommandError(f"another skiff command still holds {layout.command_lock}; `lslocks` shows its PID")
 
 
 @contextmanager

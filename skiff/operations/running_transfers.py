@@ -4,6 +4,7 @@ from contextlib import AbstractContextManager, suppress
 
 from component_base.clock import Clock
 from component_base.file_locks import file_lock
+from component_base.polling import poll
 from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
 
@@ -28,11 +29,10 @@ def _is_any_running(layout: Layout) -> bool:
 async def wait(layout: Layout, max_seconds: int | None, clock: Clock, report: Reporter) -> None:
     """Waits until no transfer runs, at most for WAIT_SECONDS or `max_seconds`."""
     seconds = WAIT_SECONDS if max_seconds is None else min(WAIT_SECONDS, max_seconds)
-    deadline = clock.monotonic() + seconds
+    attempts = poll(clock, POLL_SECONDS, seconds)
     if seconds and _is_any_running(layout):
         report(f"waiting up to {seconds} s for volume transfers")
-    while _is_any_running(layout):
-        if clock.monotonic() >= deadline:
-            report("warning: a volume transfer is interrupted, which loses no data; see `kubectl get volumetransfers`")
+    async for _ in attempts:
+        if not _is_any_running(layout):
             return
-        await clock.sleep(POLL_SECONDS)
+    report("warning: a volume transfer is interrupted, which loses no data; see `kubectl get volumetransfers`")

@@ -5,6 +5,7 @@ An accepted DELETE only marks such an object, and a terminating Node or role bin
 
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
+from component_base.polling import poll
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.errors import CommandError
 
@@ -24,13 +25,15 @@ async def force_delete(client: RestClient, path: str, clock: Clock, grace_second
     force_at = clock.monotonic() + grace_seconds
     with tolerate(404, 409):
         await client.delete(path, {"preconditions": {"uid": uid}})
-    while (current := await client.find(path)) is not None and current["metadata"]["uid"] == uid:
-        if clock.monotonic() > force_at + TIMEOUT_SECONDS:
+    async for attempt in poll(clock, POLL_SECONDS, force_at + TIMEOUT_SECONDS - clock.monotonic()):
+        current = await client.find(path)
+        if current is None or current["metadata"]["uid"] != uid:
+            break
+        if attempt.is_last:
             raise CommandError(f"{path} still exists; check its finalizers and your admission webhooks, then retry")
         if clock.monotonic() >= force_at:
             removed = current["metadata"].get("finalizers") or []
             # Not guarded by the resourceVersion, which the subject could keep changing. Another UID gives 422.
             with tolerate(404, 409, 422):
                 await client.patch(path, {"metadata": {"uid": uid, "finalizers": None}}, MERGE_PATCH)
-        await clock.sleep(POLL_SECONDS)
     return removed

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from apimachinery.errors import StatusError, tolerate
 from component_base import jwt
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.rpc import RpcError
 from component_base.suggested_commands import shell_command
 from contracts.bootstrap_tokens import PREFIX, SECRET_TYPE
@@ -81,7 +82,7 @@ class KeyRotationCoordinator:
         Raises CommandError on failure.
         """
         self._deadline = self.clock.monotonic() + self.timeout
-        while True:
+        async for _ in poll(self.clock, POLL_SECONDS):
             problem = ""
             try:
                 async with connect(self.settings, self.layout) as client:
@@ -91,8 +92,8 @@ class KeyRotationCoordinator:
             except failures(RpcError) as error:  # apiservers and the datastore restart meanwhile
                 problem = str(error) or type(error).__name__
             if self.clock.monotonic() >= self._deadline:
-                raise await self._timeout_error(problem)
-            await self.clock.sleep(POLL_SECONDS)
+                break
+        raise await self._timeout_error(problem)
 
     async def _begin(self, client: RestClient) -> Rotation:
         self._control_plane = await self._control_plane_nodes(client)

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durability import write_private
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from kubeclient.certificate_request import CertificateRequestError
 from kubeclient.kubeconfig import KubeConfig
@@ -140,34 +141,28 @@ def _terminate(names: Collection[str], layout: Layout) -> dict[str, int]:
 async def _restart(names: Collection[str], layout: Layout, clock: Clock) -> None:
     """Restarts components and waits until they are ready. Raises CommandError."""
     old = _terminate(names, layout)
-    deadline = clock.monotonic() + READY_SECONDS
-    while True:
+    async for _ in poll(clock, POLL_SECONDS, READY_SECONDS):
         processes = status.processes(layout.status)
         waiting = old.keys() - {
             process.name for process in processes if process.state == "ready" and process.pid != old.get(process.name)
         }
         if not waiting:
             return
-        if clock.monotonic() >= deadline:
-            command = shell_command("skiff logs", min(waiting))
-            raise CommandError(f"{min(waiting)} is not ready after its restart; see `{command}`")
-        await clock.sleep(POLL_SECONDS)
+    command = shell_command("skiff logs", min(waiting))
+    raise CommandError(f"{min(waiting)} is not ready after its restart; see `{command}`")
 
 
 async def _wait_for_tokens(rotation: Rotation, settings: ClusterSettings, layout: Layout, clock: Clock) -> str:
     """Waits until the running pods have tokens of the new key. Returns a warning that names those that do not."""
-    deadline = clock.monotonic() + TOKEN_SECONDS
     query = {"fieldSelector": f"spec.nodeName={settings.node_name},status.phase=Running"}
     async with connect(settings, layout) as client:
-        while True:
+        async for _ in poll(clock, 1.0, TOKEN_SECONDS):
             pods = (await client.get("/api/v1/pods", query))["items"]
             stale = [pod["metadata"] for pod in pods if _token_key_ids(pod, layout) - {rotation.token_key_id}]
             if not stale:
                 return ""
-            if clock.monotonic() >= deadline:
-                names = ", ".join(f"{metadata['namespace']}/{metadata['name']}" for metadata in stale)
-                return f"these pods did not get a new ServiceAccount token; recreate them: {names}"
-            await clock.sleep(1.0)
+    names = ", ".join(f"{metadata['namespace']}/{metadata['name']}" for metadata in stale)
+    return f"these pods did not get a new ServiceAccount token; recreate them: {names}"
 
 
 def _token_key_ids(pod: Obj, layout: Layout) -> set[str]:

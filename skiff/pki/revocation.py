@@ -17,6 +17,7 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.durability import write_private
 from component_base.lazy_httpx import httpx
+from component_base.polling import poll
 from contracts.incarnation import NOT_ADOPTED
 from contracts.revocations import KUBECONFIG_GROUP_PREFIX, NAME, Revocation, RevocationList
 from kubeclient.failover import read_server_urls
@@ -172,10 +173,9 @@ async def _verify(config: KubeConfig, layout: Layout, entry: Revocation, clock: 
     """Waits until each reachable apiserver enforces the entry. Raises UnconfirmedRevocationError."""
 
     async def find_problem(server: KubeConfig) -> str:
-        deadline = clock.monotonic() + APPLY_SECONDS
         url = urlsplit(server.server)
         async with RestClient(server, "skiff", clock) as client:
-            while True:
+            async for _ in poll(clock, 0.1, APPLY_SECONDS):
                 try:
                     if await is_enforced(client, entry):
                         return ""
@@ -188,9 +188,7 @@ async def _verify(config: KubeConfig, layout: Layout, entry: Revocation, clock: 
                     if not await accepts_connections(url.hostname or "", url.port or 443, server.ssl_context()):
                         return ""  # an apiserver that is down reads the list before it serves again
                     problem = "does not confirm it; check `skiff status` there"
-                if clock.monotonic() >= deadline:
-                    return f"the apiserver at {server.server} {problem}"
-                await clock.sleep(0.1)
+        return f"the apiserver at {server.server} {problem}"
 
     for problem in await asyncio.gather(*map(find_problem, apiservers(config, layout))):
         if problem:

@@ -13,6 +13,7 @@ from component_base.clock import Clock
 from component_base.durability import write_file, write_private
 from component_base.lazy_httpx import httpx
 from component_base.pki import KeyPair
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from kubeclient import certificate_files
 from kubeclient.certificate_request import (
@@ -186,9 +187,7 @@ async def wait_for_serving_certificate(settings: ClusterSettings, layout: Layout
     """Waits until the kubelet serves with a certificate of the cluster; before that, logs and exec fail."""
     context = ssl.create_default_context(cafile=str(layout.pki / KUBELET_CA_FILE))
     context.check_hostname = False  # the apiserver verifies the node name; the address may be a former or a tunnel IP
-    deadline = clock.monotonic() + timeout
-    while clock.monotonic() < deadline:
+    async for _ in poll(clock, POLL_INTERVAL_SECONDS, timeout, final_attempt=False):
         if await accepts_connections(settings.node_ip, settings.ports.kubelet, context):
             return True
-        await clock.sleep(POLL_INTERVAL_SECONDS)
     return False

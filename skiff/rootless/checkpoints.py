@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from component_base.clock import SystemClock
+from component_base.polling import poll
 from component_base.tasks import for_each_concurrently
 from kubeclient.discovery import Resource, fetch_discovery_documents
 from kubeclient.rest import MERGE_PATCH, RestClient
@@ -196,7 +198,7 @@ async def roll_back(client: RestClient, saved: Checkpoint) -> None:
 
     with suppress(TimeoutError):
         async with asyncio.timeout(TIMEOUT_SECONDS):
-            while True:
+            async for _ in poll(SystemClock(), POLL_SECONDS):
                 now = await read_checkpoint(client)
                 unlisted = [
                     f"cannot list {kind}: {message}"
@@ -212,7 +214,6 @@ async def roll_back(client: RestClient, saved: Checkpoint) -> None:
                 await for_each_concurrently(others or list(pending), undo, CONCURRENT_REQUESTS)
                 if not others and not unlisted:
                     return
-                await asyncio.sleep(POLL_SECONDS)
     remaining = "; ".join([*unlisted, *(f"{path} {errors.get(path, '')}".strip() for path in others)][:10])
     raise TimeoutError(f"the cluster was not reset within {TIMEOUT_SECONDS:g} s: {remaining}")
 

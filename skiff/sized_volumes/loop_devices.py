@@ -11,13 +11,13 @@ import errno
 import fcntl
 import os
 import struct
-import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from component_base.clock import SystemClock
 from component_base.file_locks import try_lock_descriptor
+from component_base.polling import poll_blocking
 from component_base.processes import read_text_or_empty
 
 CONTROL = Path("/dev/loop-control")
@@ -138,9 +138,5 @@ def _control(request: int, number: int = 0) -> int:
         return fcntl.ioctl(control, request, number)
 
 
-def _attempts() -> Iterator[None]:
-    clock = SystemClock()
-    deadline = clock.monotonic() + ATTACH_SECONDS
-    while clock.monotonic() < deadline:
-        yield
-        time.sleep(POLL_SECONDS)
+def _attempts() -> Iterable[object]:
+    return poll_blocking(SystemClock(), POLL_SECONDS, ATTACH_SECONDS, final_attempt=False)

@@ -9,6 +9,7 @@ import httpx
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
+from component_base.polling import poll
 from component_base.tasks import wait_for_first
 from contracts.storage_operations import VolumeTransfer
 from contracts.volume_drain import POD_FINALIZER, REQUEST_ANNOTATION, release_patch
@@ -36,8 +37,9 @@ async def unless_uncordoned(operation: ClaimedOperation[VolumeTransfer], work: C
         return await work()
 
     async def wait_for_uncordon() -> None:
-        while await _is_cordoned(cluster, transfer.spec.source):
-            await cluster.clock.sleep(CORDON_POLL_SECONDS)
+        async for _ in poll(cluster.clock, CORDON_POLL_SECONDS):
+            if not await _is_cordoned(cluster, transfer.spec.source):
+                return
 
     async def run() -> list[T]:
         return [await work()]
@@ -68,15 +70,15 @@ async def release_pods(operation: ClaimedOperation[VolumeTransfer]) -> None:
     if operation.object.spec.type != "Migrate":
         return
     cluster = operation.cluster
-    deadline = cluster.clock.monotonic() + EVICTION_WAIT_SECONDS
+    attempts = poll(cluster.clock, volume_pods.POLL_SECONDS, EVICTION_WAIT_SECONDS)
     with suppress(StatusError, httpx.TransportError):
         found = [await cluster.find_volume(request.name) for request in operation.object.spec.volumes]
         # A transfer that never got the locks must leave the pods to the one that has them.
         volumes = [volume for volume in found if volume and operation.object.metadata.uid in volume.record.transfer]
-        pods = await _list_held(cluster, volumes)
-        while any(map(_awaits_eviction, pods)) and cluster.clock.monotonic() < deadline:
-            await cluster.clock.sleep(volume_pods.POLL_SECONDS)
+        async for _ in attempts:
             pods = await _list_held(cluster, volumes)
+            if not any(map(_awaits_eviction, pods)):
+                break
         for pod in pods:
             await _patch(cluster, pod, release_patch(pod["metadata"]["uid"]))
 

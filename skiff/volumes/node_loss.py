@@ -7,6 +7,7 @@ from functools import partial
 
 from apimachinery import timestamps
 from apimachinery.conditions import find_condition
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.storage_operations import FAILOVER_TAINT_VALUE, OUT_OF_SERVICE_TAINT, TransferSpec
@@ -39,15 +40,14 @@ class Recovery:
 
 async def check_not_renewing(cluster: Cluster, name: str) -> None:
     """Waits until a node's Lease has expired. Raises CommandError if it is renewed."""
-    deadline = cluster.clock.monotonic() + DETECTION_SECONDS
     renewals = set[float]()
-    while True:
+    async for attempt in poll(cluster.clock, 1, DETECTION_SECONDS):
         node, lease = await cluster.find(f"{NODES}/{name}"), await cluster.find(f"{LEASES}/{name}")
         spec = lease["spec"] if lease else {}
         renewed = timestamps.parse_or(spec.get("renewTime"), 0.0)
         # The node's clock may be wrong, so the controller's verdict is needed too.
         is_silent = node is None or find_condition(node, "Ready").get("status") == "Unknown"
-        is_over = cluster.clock.monotonic() > deadline
+        is_over = attempt.is_last
         if (renewed and renewals - {renewed}) or (is_over and not is_silent):
             raise CommandError(
                 f"node {name} still renews its Lease; `{shell_command('skiff volumes migrate --from', name)}` "
@@ -58,7 +58,6 @@ async def check_not_renewing(cluster: Cluster, name: str) -> None:
         if not renewals:
             cluster.report(f"waiting for the Lease of node {name} to expire")
         renewals.add(renewed)
-        await cluster.clock.sleep(1)
 
 
 async def declare_off(cluster: Cluster, name: str) -> None:

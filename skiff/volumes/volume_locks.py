@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from apimachinery import Obj
+from component_base.polling import poll
 from contracts.storage_operations import TRANSFERS, Phase, VolumeTransfer
 from skiff.errors import CommandError
 from skiff.operations.claimed_operation import ClaimedOperation, LostOperationError
@@ -30,22 +31,28 @@ class VolumeLocks:
 
     async def acquire(self) -> list[Volume]:
         """Waits for other transfers, and returns the volumes that exist."""
-        deadline = self._cluster.clock.monotonic() + WAIT_SECONDS
+        attempts = poll(self._cluster.clock, 1, WAIT_SECONDS)
         volumes = []
         for name in self._names:
-            while (volume := await self._cluster.find_volume(name)) and volume.record.transfer != self._holder:
-                holder = volume.record.transfer
-                if await self._is_abandoned(holder):
-                    await self._cluster.update(name, partial(self._take_from, holder))
-                    continue
-                message = f"PVC {volume.claim} is busy with volumetransfer/{holder.partition('/')[0]}"
-                if self._cluster.clock.monotonic() > deadline:
+            async for attempt in attempts:
+                volume = await self._take_if_abandoned(name)
+                if volume is None or volume.record.transfer == self._holder:
+                    break
+                message = f"PVC {volume.claim} is busy with volumetransfer/{volume.record.transfer.partition('/')[0]}"
+                if attempt.is_last:
                     raise CommandError(f"{message}; try again later, or cancel that with `kubectl delete`")
                 if self._operation.status.message != message:
                     self._operation.report(message)
-                await self._cluster.clock.sleep(1)
             volumes += [volume] if volume else []
         return volumes
+
+    async def _take_if_abandoned(self, name: str) -> Volume | None:
+        """Returns a volume once this transfer or another live one has it; None if it does not exist."""
+        while (volume := await self._cluster.find_volume(name)) and volume.record.transfer != self._holder:
+            if not await self._is_abandoned(volume.record.transfer):
+                break
+            await self._cluster.update(name, partial(self._take_from, volume.record.transfer))
+        return volume
 
     def _take_from(self, holder: str, volume: Volume) -> Obj | None:
         # An interrupted attempt begins again while the pods run, unless its copies are complete.

@@ -7,6 +7,7 @@ from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.selectors import from_label_selector
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from kubeclient.drain import is_finished
 from skiff import readiness
@@ -72,7 +73,9 @@ async def stop_all(
 ) -> None:
     """Like `stop`, until `list_pods` returns none."""
     started = cluster.clock.monotonic()
-    while pods := await list_pods():
+    async for _ in poll(cluster.clock, POLL_SECONDS):
+        if not (pods := await list_pods()):
+            return
         for pod in pods:
             if not pod["metadata"].get("deletionTimestamp"):
                 report(f"stopping pod {pod_key(pod)}")
@@ -80,7 +83,6 @@ async def stop_all(
         grace = max(pod["spec"].get("terminationGracePeriodSeconds", 0) for pod in pods)
         if cluster.clock.monotonic() - started > min(grace, MAX_GRACE_SECONDS) + STOP_SECONDS:
             raise CommandError(f"pod {pod_key(pods[0])} does not stop; see `skiffctl why`")
-        await cluster.clock.sleep(POLL_SECONDS)
 
 
 async def delete_misplaced(cluster: Cluster, volumes: Sequence[Volume], previous_node: str) -> None:
@@ -93,7 +95,7 @@ async def delete_misplaced(cluster: Cluster, volumes: Sequence[Volume], previous
 async def wait_until_ready(cluster: Cluster, volumes: Sequence[Volume], seconds: float) -> str:
     """Waits for pods on the volumes' node that stay Ready or have completed. Returns the problem, or ""."""
     watch = readiness.LastingReadiness(cluster.clock.monotonic() + seconds)
-    while True:
+    async for _ in poll(cluster.clock, 2 * POLL_SECONDS):
         pods = pods_using(volumes, await cluster.pods(volumes[0].claim.namespace))
         here = [pod for pod in pods if pod["spec"].get("nodeName") == volumes[0].node]
         waiting = [pod for pod in pods if not is_finished(pod) and not is_condition_true(pod, "Ready")]
@@ -102,12 +104,12 @@ async def wait_until_ready(cluster: Cluster, volumes: Sequence[Volume], seconds:
         if watch.has_lasted:
             return ""
         if watch.is_over:
-            state = f"its pods {readiness.describe_instability()}" if is_ready else "no pod uses it"
-            if waiting:
-                state = f"pod {pod_key(waiting[0])} is not Ready"
-            hint = f"see `{shell_command('skiffctl why -n', volumes[0].claim.namespace)}`"
-            return f"{describe_claims(volumes)} is on node {volumes[0].node}, but {state}; {hint}"
-        await cluster.clock.sleep(2 * POLL_SECONDS)
+            break
+    state = f"its pods {readiness.describe_instability()}" if is_ready else "no pod uses it"
+    if waiting:
+        state = f"pod {pod_key(waiting[0])} is not Ready"
+    hint = f"see `{shell_command('skiffctl why -n', volumes[0].claim.namespace)}`"
+    return f"{describe_claims(volumes)} is on node {volumes[0].node}, but {state}; {hint}"
 
 
 async def delete_pod(cluster: Cluster, pod: Obj, evict: bool, options: Obj) -> None:

@@ -9,6 +9,7 @@ import click
 
 from apimachinery import Obj
 from apimachinery.jsonpath import find
+from component_base.polling import poll
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import print_result
 from skiff.ctl.printing.jsonpath_template import format_value, normalize_path
@@ -43,13 +44,12 @@ async def wait_command(session: Session, conditions: tuple[str, ...], timeout: s
     awaits_creation = "create" in map(str.lower, conditions)
     deadline = asyncio.get_running_loop().time() + (_WEEK_SECONDS if limit < 0 else limit) if limit else None
     async with asyncio.timeout_at(deadline):
-        while (
-            not (targets := await select_targets(session, options, allow_empty=awaits_creation or None in predicates))
-            and awaits_creation
-        ):
+        async for _ in poll(session.clock, _POLL_SECONDS):
+            targets = await select_targets(session, options, allow_empty=awaits_creation or None in predicates)
+            if targets or not awaits_creation:
+                break
             if deadline is None:
                 raise TimeoutError
-            await session.clock.sleep(_POLL_SECONDS)
     for target in targets if not awaits_creation and None not in predicates else ():
         if target.cached is None:
             await session.client.get(target.path)  # Fail at once if it does not exist.

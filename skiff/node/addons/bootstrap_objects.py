@@ -13,6 +13,7 @@ from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.clock import Clock
 from component_base.lazy_httpx import httpx
+from component_base.polling import poll
 from contracts import addons, class_aliases
 from contracts.pod_network import ACCESS_KEY, ACCESS_NONE, BACKEND_KEY, VXLAN
 from contracts.volumes import CLASSES, StorageClass, default_storage_class
@@ -210,9 +211,8 @@ async def wait_for_node(client: RestClient, name: str, clock: Clock, timeout: fl
 
     Without `needs_network`, the message is returned as soon as it starts with NETWORK_NOT_READY.
     """
-    deadline = clock.monotonic() + timeout
     last_message = "it has not registered"
-    while clock.monotonic() < deadline:
+    async for _ in poll(clock, POLL_INTERVAL_SECONDS, timeout, final_attempt=False):
         try:
             ready = find_condition(await client.get(f"/api/v1/nodes/{name}"), "Ready")
             if ready.get("status") == "True":
@@ -224,7 +224,6 @@ async def wait_for_node(client: RestClient, name: str, clock: Clock, timeout: fl
             last_message = str(error)
         except httpx.TransportError as error:
             last_message = f"the apiserver does not respond: {error}"
-        await clock.sleep(POLL_INTERVAL_SECONDS)
     return last_message
 
 
@@ -233,10 +232,8 @@ async def wait_for_token(client: RestClient, clock: Clock, timeout: float) -> bo
 
     Returns False on timeout.
     """
-    deadline = clock.monotonic() + timeout
     query = {"fieldSelector": "type=kubernetes.io/service-account-token"}
-    while not (await client.get("/api/v1/namespaces/kube-system/secrets", query)).get("items"):
-        if clock.monotonic() >= deadline:
-            return False
-        await clock.sleep(POLL_INTERVAL_SECONDS)
-    return True
+    async for _ in poll(clock, POLL_INTERVAL_SECONDS, timeout):
+        if (await client.get("/api/v1/namespaces/kube-system/secrets", query)).get("items"):
+            return True
+    return False

@@ -10,6 +10,7 @@ from typing import TypeVar
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.hosts import join_host_port
+from component_base.polling import poll
 from contracts import addons, pod_network
 from contracts.pod_network import HOST_GW, VXLAN, PeerStatus
 from cri_shim.entry import TemporaryPodNetns, attach_temporary_pod_netns
@@ -88,15 +89,14 @@ class ConnectivityTest:
 
     async def run(self, timeout: float, on_retry: Callable[[Finding], None]) -> list[Finding]:
         """Repeats all checks until none fails or `timeout` seconds have passed, and returns the last results."""
-        deadline = self._clock.monotonic() + timeout
         async with AsyncExitStack() as stack:
-            while True:
+            async for attempt in poll(self._clock, PAUSE_SECONDS, timeout):
                 findings = await self._round(stack)
                 failure = next(filter(has_failed, findings), None)
-                if failure is None or self._clock.monotonic() >= deadline:
-                    return findings
+                if failure is None or attempt.is_last:
+                    break
                 on_retry(failure)
-                await self._clock.sleep(PAUSE_SECONDS)
+        return findings
 
     async def _round(self, stack: AsyncExitStack) -> list[Finding]:
         api = await check_api(self._node, self._layout)
@@ -139,16 +139,12 @@ class ConnectivityTest:
     async def _attach(self, stack: AsyncExitStack) -> list[Finding]:
         """Creates the test's network namespace, or returns why it cannot."""
         subject = "pod network"
-        deadline = self._clock.monotonic() + LOCK_SECONDS
-        while not stack.enter_context(workflow.try_lock(self._layout.locks / "connectivity.lock")):
-            if self._clock.monotonic() >= deadline:
-                hint = "try again when it has finished"
-                return [
-                    Finding(
-                        subject, False, "another connectivity test is running", hint, checked=False, reason="NotChecked"
-                    )
-                ]
-            await self._clock.sleep(PAUSE_SECONDS)
+        async for _ in poll(self._clock, PAUSE_SECONDS, LOCK_SECONDS):
+            if stack.enter_context(workflow.try_lock(self._layout.locks / "connectivity.lock")):
+                break
+        else:
+            problem, hint = "another connectivity test is running", "try again when it has finished"
+            return [Finding(subject, False, problem, hint, checked=False, reason="NotChecked")]
         try:
             self._pod = await stack.enter_async_context(
                 attach_temporary_pod_netns(self._layout.cni_configuration, cni_directory())

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from component_base.clock import Clock
 from component_base.hosts import default_route_ip, is_local_ip
+from component_base.polling import poll
 from skiff.errors import CommandError
 from skiff.node.config.settings import ClusterSettings
 from skiff.node.host import fallback_address, interfaces, preflight
@@ -109,9 +110,10 @@ def check_reachable_from_pods(flag: str, pods: bool, existing: ClusterSettings |
 
 async def wait_for(addresses: Sequence[str], clock: Clock, report: Callable[[str], None]) -> None:
     """Waits up to `WAIT_SECONDS` until the host has these addresses, since a VPN or second link may come up late."""
-    deadline = clock.monotonic() + WAIT_SECONDS
+    attempts = poll(clock, 0.5, WAIT_SECONDS)
     for address in addresses:
         if not is_local_ip(address) and address != fallback_address.OFFLINE_IP:
             report(f"waiting up to {WAIT_SECONDS:.0f} s for this host to get the node IP {address}")
-            while not is_local_ip(address) and clock.monotonic() < deadline:
-                await clock.sleep(0.5)
+            async for _ in attempts:
+                if is_local_ip(address):
+                    break

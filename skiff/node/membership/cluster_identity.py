@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.lazy_httpx import httpx
+from component_base.polling import poll
 from component_base.rpc import RpcError
 from contracts.incarnation import ID_KEY, SUSPENDED_KEY
 from kubeclient.etcd3 import Member
@@ -149,9 +150,9 @@ async def check_external_etcd(node: ClusterSettings, layout: Layout, clock: Cloc
         return
     prefix = node.extra_config.get("apiserver.etcd-prefix", "registry").strip("/")
     endpoints = ", ".join(node.etcd_servers)
-    deadline = clock.monotonic() + EXTERNAL_TIMEOUT_SECONDS
+    attempts = poll(clock, 1.0, EXTERNAL_TIMEOUT_SECONDS)
     async with etcd_members.external_client(node, layout, node.etcd_servers) as etcd:
-        while True:
+        async for attempt in attempts:
             try:
                 if await etcd.get(f"/{prefix}/namespaces/kube-system".encode()) is not None:
                     return
@@ -160,8 +161,7 @@ async def check_external_etcd(node: ClusterSettings, layout: Layout, clock: Cloc
                     f"{storage_checks.ACCEPT_HINT} to start with an empty cluster"
                 )
             except RpcError as error:
-                if clock.monotonic() >= deadline:
+                if attempt.is_last:
                     raise CommandError(
                         f"etcd at {endpoints} does not respond ({error.message}); start it first"
                     ) from error
-            await clock.sleep(1.0)

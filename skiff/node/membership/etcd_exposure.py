@@ -5,6 +5,7 @@ import asyncio
 import msgspec
 
 from component_base.clock import Clock
+from component_base.polling import poll
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -41,9 +42,9 @@ async def _restart(layout: Layout, clock: Clock) -> None:
                 if process.name == "etcd" and process.state == "ready":
                     break
             # The status of the apiserver does not say whether it has reconnected.
-            while not await ReadinessProber().is_ready(
-                component_processes.apiserver(settings.require(layout), layout).probe
-            ):
-                await clock.sleep(launch.POLL_SECONDS)
+            async for _ in poll(clock, launch.POLL_SECONDS):
+                apiserver = component_processes.apiserver(settings.require(layout), layout)
+                if await ReadinessProber().is_ready(apiserver.probe):
+                    break
     except TimeoutError:
         raise CommandError(f"the datastore has not restarted; {launch.log_tail(layout, 'etcd')}") from None

@@ -15,6 +15,7 @@ import msgspec
 
 from component_base.clock import Clock, SystemClock
 from component_base.hosts import join_host_port
+from component_base.polling import poll
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.suggested_commands import shell_command
 from kubeclient.etcd3 import EtcdClient, Member
@@ -191,9 +192,9 @@ async def remove_previous(
 
     That member may have voted, so it must not return under the same ID without its log.
     """
-    deadline = clock.monotonic() + ELECTION_SECONDS
+    attempts = poll(clock, RETRY_INTERVAL_SECONDS, ELECTION_SECONDS)
     async with client(layout, _remote_endpoints(settings, endpoints)) as etcd:
-        while True:
+        async for attempt in attempts:
             try:
                 members = await etcd.members()
                 own = find_own(members, previous or settings, layout)
@@ -205,28 +206,27 @@ async def remove_previous(
                         await etcd.remove_member(member.id)
                 return
             except RpcError as error:
-                if clock.monotonic() >= deadline:
+                if attempt.is_last:
                     raise CommandError(
                         f"etcd at {', '.join(endpoints)} cannot change its members: "
                         f"{_explain_error(error)}. Start the other "
                         "control-plane nodes, then run `skiff join` again"
                     ) from error
-            await clock.sleep(RETRY_INTERVAL_SECONDS)
 
 
 async def _add_learner_with_retry(etcd: EtcdClient, own_peer_url: str, clock: Clock) -> Member:
     """Adds a learner, waiting while another node is joining."""
-    deadline = clock.monotonic() + ADD_LEARNER_TIMEOUT_SECONDS
-    while True:
+    async for _ in poll(clock, RETRY_INTERVAL_SECONDS, ADD_LEARNER_TIMEOUT_SECONDS):
         try:
             # A newly promoted member may not have published its name yet, which --initial-cluster needs.
             if not all(member.name for member in await etcd.members()):
                 raise RpcError(Code.FAILED_PRECONDITION, TOO_MANY_LEARNERS)
             return await etcd.add_learner([own_peer_url])
         except RpcError as error:
-            if TOO_MANY_LEARNERS not in error.message or clock.monotonic() >= deadline:
+            if TOO_MANY_LEARNERS not in error.message:
                 raise
-        await clock.sleep(RETRY_INTERVAL_SECONDS)
+            failure = error
+    raise failure
 
 
 def _explain_error(error: RpcError) -> str:
@@ -244,7 +244,7 @@ async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> No
     """
     own = client(layout, (client_url(settings),))
     async with own, client(layout, _remote_endpoints(settings, known_urls(settings, layout))) as others:
-        while True:
+        async for _ in poll(clock, RETRY_INTERVAL_SECONDS):
             try:
                 status = await own.status()
                 if not status.isLearner:
@@ -253,7 +253,6 @@ async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> No
             except RpcError as error:
                 if error.code not in TRANSIENT_CODES:
                     raise CommandError(f"this node's etcd learner cannot be promoted: {error.message}") from error
-            await clock.sleep(RETRY_INTERVAL_SECONDS)
 
 
 async def announce_new_address(previous: ClusterSettings, settings: ClusterSettings, layout: Layout) -> bool:

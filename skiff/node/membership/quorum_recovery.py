@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.rpc import RpcError
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, settings
@@ -57,11 +58,10 @@ async def _check_peers_unreachable(node: ClusterSettings, layout: Layout) -> Non
 async def _await_leader(node: ClusterSettings, layout: Layout, clock: Clock) -> None:
     deadline = clock.monotonic() + READY_SECONDS
     async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
-        while True:
+        async for _ in poll(clock, 0.2):
             try:
                 if len(await etcd.members()) == 1:
                     return
             except RpcError as error:
                 if clock.monotonic() >= deadline:
                     raise CommandError(f"no leader ({error.message}); see `skiff logs etcd`") from error
-            await clock.sleep(0.2)

@@ -12,6 +12,7 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.durations import format_duration
 from component_base.pki import uri_names
+from component_base.polling import poll
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
@@ -38,17 +39,16 @@ async def retry(attempt: Callable[[], Awaitable[T]], timeout: float, clock: Cloc
     """Repeats `attempt` while it raises NotReadyError, for `timeout` seconds. Raises CommandError."""
     deadline = clock.monotonic() + timeout
     next_report = clock.monotonic()
-    while True:
+    async for current in poll(clock, RETRY_SECONDS, timeout):
         try:
             return await attempt()
         except NotReadyError as error:
-            now = clock.monotonic()
-            if now >= deadline:
-                raise CommandError(f"{error}; gave up after --wait-for-server={format_duration(timeout)}") from error
-            if now >= next_report:
-                report(f"waiting up to {format_duration(round(deadline - now))}: {error}")
-                next_report = now + REPORT_SECONDS
-        await clock.sleep(RETRY_SECONDS)
+            failure = error
+        now = clock.monotonic()
+        if now >= next_report and not current.is_last:
+            report(f"waiting up to {format_duration(round(deadline - now))}: {failure}")
+            next_report = now + REPORT_SECONDS
+    raise CommandError(f"{failure}; gave up after --wait-for-server={format_duration(timeout)}") from failure
 
 
 async def check_ready(server: str) -> None:

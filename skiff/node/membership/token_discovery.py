@@ -27,6 +27,7 @@ from component_base.durability import write_private
 from component_base.hosts import join_host_port
 from component_base.lazy_httpx import httpx
 from component_base.pki import spki_hash
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts import addons
 from contracts.bootstrap_tokens import TOKEN_PATTERN
@@ -104,19 +105,16 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
     if target.ca:
         return target.ca
     client = client or RestClient(KubeConfig(target.server, insecure=True), "skiff", clock)
-    deadline = clock.monotonic() + SIGNATURE_SECONDS
     try:
-        while True:
+        async for _ in poll(clock, POLL_INTERVAL_SECONDS, SIGNATURE_SECONDS):
             cluster_info = await client.get(f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}")
             ca_pem = verified_ca(cluster_info, target)
             if is_signed_by_token(cluster_info, target.token):
                 return ca_pem
-            if clock.monotonic() >= deadline:
-                raise CommandError(
-                    "--token: cluster-info is not signed with it: it is wrong or has expired, or lacks the usage "
-                    "`signing`; `skiff token create` on the control plane creates a new one"
-                )
-            await clock.sleep(POLL_INTERVAL_SECONDS)
+        raise CommandError(
+            "--token: cluster-info is not signed with it: it is wrong or has expired, or lacks the usage "
+            "`signing`; `skiff token create` on the control plane creates a new one"
+        )
     except StatusError as error:
         if error.code == 401:
             raise CommandError(

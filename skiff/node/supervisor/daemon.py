@@ -21,6 +21,7 @@ from component_base import privileges, subprocesses
 from component_base.async_subprocesses import start_subprocess
 from component_base.backoff import Backoff, exponential_delay
 from component_base.clock import Clock, SystemClock
+from component_base.polling import poll
 from component_base.processes import describe_exit, terminate_pid, wait_for_pid
 from component_base.tasks import restart_on_failure, spawn
 from skiff.errors import CommandError
@@ -134,8 +135,9 @@ class Supervisor:
 
     async def hand_over(self, callback: Callable[[], None]) -> None:
         """Calls `callback` once the status file lists every running component."""
-        while self._unrecorded:
-            await self._clock.sleep(MIN_PROBE_INTERVAL_SECONDS)
+        async for _ in poll(self._clock, MIN_PROBE_INTERVAL_SECONDS):
+            if not self._unrecorded:
+                break
         if not self._stopping.is_set():  # the next one would start everything again
             callback()
 

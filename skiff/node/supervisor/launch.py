@@ -15,6 +15,7 @@ from typing import NoReturn
 from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.logs import escape_control_chars
+from component_base.polling import poll
 from component_base.processes import child_pids, terminate_pid
 from contracts import addons
 from skiff.errors import CommandError
@@ -79,8 +80,9 @@ async def kill_supervisor(layout: Layout, clock: Clock) -> None:
     """Kills the supervisor, if one is running, and waits for its exit. The components keep running."""
     if pid := supervisor_pid(layout):
         os.kill(pid, signal.SIGKILL)
-        while _is_supervisor(pid, layout):
-            await clock.sleep(POLL_SECONDS)
+        async for _ in poll(clock, POLL_SECONDS):
+            if not _is_supervisor(pid, layout):
+                return
 
 
 def start_detached(layout: Layout, command: Sequence[str], name: str = "supervisor") -> int:
@@ -108,16 +110,18 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
         raise CommandError(f"{next_command[0]} no longer exists; reinstall that version of skiff")
     pid = supervisor_pid(layout)
     before = status.read(layout.status)
-    deadline = clock.monotonic() + max(timeout, START_TIMEOUT_SECONDS)
+    attempts = poll(clock, POLL_SECONDS, max(timeout, START_TIMEOUT_SECONDS))
     if pid:
         status.write_json(layout.next_supervisor, next_command)
         os.kill(pid, signal.SIGHUP)
     else:
         start_detached(layout, next_command)
-    while (current := status.read(layout.status)) is None or (before is not None and current.started == before.started):
-        if clock.monotonic() >= deadline:
-            raise CommandError("timed out waiting for the new supervisor; `skiff logs supervisor` shows why")
-        await clock.sleep(POLL_SECONDS)
+    async for _ in attempts:
+        current = status.read(layout.status)
+        if current is not None and (before is None or current.started != before.started):
+            break
+    else:
+        raise CommandError("timed out waiting for the new supervisor; `skiff logs supervisor` shows why")
 
 
 def changed_components(layout: Layout, desired: Sequence[ComponentProcess]) -> list[str]:
@@ -186,20 +190,19 @@ async def watch_startup(layout: Layout, clock: Clock, timeout: float) -> AsyncIt
     """
     deadline = clock.monotonic() + timeout
     shown: dict[str, tuple[str, int]] = {}
-    while clock.monotonic() < deadline:
+    async for _ in poll(clock, POLL_SECONDS):
+        if clock.monotonic() >= deadline:
+            raise TimeoutError
         current = status.read(layout.status)
         if current is not None and current.supervisor_pid == supervisor_pid(layout):
             for process in current.processes:
                 if shown.get(process.name) != (process.state, process.restarts):
                     shown[process.name] = (process.state, process.restarts)
-                    deadline = (
-                        clock.monotonic() + timeout
-                    )  # nine components in a row take minutes on a small or busy host
+                    # Nine components in a row take minutes on a small or busy host.
+                    deadline = clock.monotonic() + timeout
                     yield process
             if current.all_ready:
                 return
-        await clock.sleep(POLL_SECONDS)
-    raise TimeoutError
 
 
 async def begin_shutdown(layout: Layout, clock: Clock) -> None:
@@ -212,9 +215,9 @@ async def begin_shutdown(layout: Layout, clock: Clock) -> None:
         commands = _commands_of(pid)
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGUSR1)
-        deadline = clock.monotonic() + ACKNOWLEDGE_SECONDS  # with a full disk, it cannot write its status
-        while _is_supervisor(pid, layout) and not is_shutting_down(layout) and clock.monotonic() < deadline:
-            await clock.sleep(POLL_SECONDS)
+        async for _ in poll(clock, POLL_SECONDS, ACKNOWLEDGE_SECONDS):  # with a full disk, it cannot write its status
+            if not _is_supervisor(pid, layout) or is_shutting_down(layout):
+                break
         await asyncio.gather(*(terminate_pid(child, ACKNOWLEDGE_SECONDS) for child in {*commands, *_commands_of(pid)}))
 
 

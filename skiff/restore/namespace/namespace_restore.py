@@ -13,6 +13,7 @@ from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError, tolerate
 from apiserver.encryption.offline import decode_stored, resource_for_etcd_key
 from component_base.clock import Clock
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from etcd_raft.entry import snapshot_items
@@ -319,11 +320,10 @@ async def _create_dependents(
 async def _wait(
     saved: SavedObject, condition: Callable[[Obj], object], deadline: float, clock: Clock, client: RestClient
 ) -> bool:
-    while not condition(await client.get(saved.path)):
-        if clock.monotonic() >= deadline:
-            return False
-        await clock.sleep(0.2)
-    return True
+    async for _ in poll(clock, 0.2, deadline - clock.monotonic()):
+        if condition(await client.get(saved.path)):
+            return True
+    return False
 
 
 async def _finish_workload(saved: SavedObject, live: Obj, clock: Clock, client: RestClient) -> None:

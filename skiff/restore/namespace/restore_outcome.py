@@ -6,6 +6,7 @@ from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
 from component_base.logs import escape_control_chars
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
 from diagnostics.client import Reader
@@ -79,7 +80,7 @@ async def wait(
     watch = readiness.LastingReadiness(
         next_report + (max(seconds, readiness.MIN_READY_SECONDS) if has_pods else seconds)
     )
-    while True:
+    async for _ in poll(clock, POLL_SECONDS):
         live = {str(saved): await client.find(saved.path) for saved in objects}
         failing = {str(s): text for s in objects if (text := shortfall(s, expected[str(s)], live[str(s)]))}
         pods = (await client.get(f"/api/v1/namespaces/{objects[0].namespace}/pods"))["items"]
@@ -89,7 +90,6 @@ async def wait(
         if failing and now >= next_report:
             report(f"waiting for {join(failing)}")
             next_report = now + PROGRESS_SECONDS
-        await clock.sleep(POLL_SECONDS)
     for saved in objects:
         await _report_changes(saved, live[str(saved)] or {}, report, client)
     hint = shell_command("skiffctl why -n", objects[0].namespace)

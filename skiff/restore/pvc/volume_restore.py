@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from apimachinery.errors import tolerate
 from component_base.file_locks import file_lock
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from component_base.tasks import wait_for_first
 from contracts.storage_operations import (
@@ -209,10 +210,13 @@ class _Restore:
     async def _wait_for_transfer(self) -> OperationStatus | None:
         """Returns its final status, or None if there is none. A supervisor completes or undoes an interrupted one."""
         status = self._transfer.object.status if self._transfer else None
-        while not (status and status.phase.is_final) and (body := await self._cluster.find(self._transfer_path)):
-            status = msgspec.convert(body, VolumeTransfer).status
-            if not status.phase.is_final:
-                await self._cluster.clock.sleep(POLL_SECONDS)
+        if not (status and status.phase.is_final):
+            async for _ in poll(self._cluster.clock, POLL_SECONDS):
+                if not (body := await self._cluster.find(self._transfer_path)):
+                    break
+                status = msgspec.convert(body, VolumeTransfer).status
+                if status.phase.is_final:
+                    break
         if status and status.phase != Phase.RUNNING:
             return status
         # A deleted one vanishes as it ends, and may have reached Switching unseen. Finished ones expire.

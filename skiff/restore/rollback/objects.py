@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 
 from apimachinery.errors import StatusError, tolerate
+from component_base.polling import poll
 from diagnostics.why.objects import field
 from kubeclient.discovery import discover_resources
 from kubeclient.rest import MERGE_PATCH
@@ -236,8 +237,7 @@ async def wait_until_deleted(cluster: Cluster, subject: SavedObject, uid: str) -
 
 
 async def _wait(cluster: Cluster, condition: Callable[[], Awaitable[bool]], error: str) -> None:
-    deadline = cluster.clock.monotonic() + WAIT_SECONDS
-    while not await condition():
-        if cluster.clock.monotonic() > deadline:
-            raise CommandError(error)
-        await cluster.clock.sleep(POLL_SECONDS)
+    async for _ in poll(cluster.clock, POLL_SECONDS, WAIT_SECONDS):
+        if await condition():
+            return
+    raise CommandError(error)

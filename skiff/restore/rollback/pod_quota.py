@@ -11,6 +11,7 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.errors import tolerate
+from component_base.polling import poll
 from diagnostics.why.objects import field
 from kubeclient.drain import is_finished
 from kubeclient.rest import MERGE_PATCH
@@ -102,8 +103,6 @@ class PodQuota:
                 path = f"{collection}/{job['metadata']['name']}"
                 with tolerate(404):
                     await cluster.client.patch(path, {"spec": {"suspend": is_suspended}}, MERGE_PATCH)
-                deadline = cluster.clock.monotonic() + SUSPEND_SECONDS
-                while is_suspended and cluster.clock.monotonic() < deadline:
-                    if not field(await cluster.find(path), "status.active"):
+                async for _ in poll(cluster.clock, volume_pods.POLL_SECONDS, SUSPEND_SECONDS, final_attempt=False):
+                    if not is_suspended or not field(await cluster.find(path), "status.active"):
                         break
-                    await cluster.clock.sleep(volume_pods.POLL_SECONDS)

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import time
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -13,6 +12,7 @@ import msgspec
 
 from component_base.clock import SystemClock
 from component_base.durability import rename
+from component_base.polling import poll_blocking
 from component_base.safe_paths import remove_tree
 from contracts.volume_records import LIVE, Copy, DiskReport, VolumeRecord, how_to_choose
 from kubelet.volumes.local_path_store import (
@@ -89,9 +89,10 @@ class Session(AgentSession):
 
     def lock(self, volume: str) -> VolumeCopies:
         """Gives this session a volume's copies, and an empty work directory, until it ends."""
-        copies, clock = VolumeCopies(self.store, volume), SystemClock()
-        deadline = clock.monotonic() + LOCK_SECONDS
-        while volume not in self._locked:
+        copies = VolumeCopies(self.store, volume)
+        if volume in self._locked:
+            return copies
+        for _ in poll_blocking(SystemClock(), POLL_SECONDS, LOCK_SECONDS):
             with ExitStack() as attempt:
                 if attempt.enter_context(copies.lock("transfer", wait=False)):
                     file_move_journal.remove(copies.work)
@@ -100,11 +101,8 @@ class Session(AgentSession):
                     attempt.callback(remove_tree, copies.work)
                     self.cleanup.push(attempt.pop_all())
                     self._locked.add(volume)
-                elif clock.monotonic() > deadline:
-                    raise CommandError(f"another transfer still has volume {volume}")
-                else:
-                    time.sleep(POLL_SECONDS)
-        return copies
+                    return copies
+        raise CommandError(f"another transfer still has volume {volume}")
 
     def reserve(self, claims: Mapping[str, ClaimRecord]) -> None:
         """Gives this session a draft for each of these `sized` volumes; for none, if the pool lacks room for one."""
@@ -175,12 +173,10 @@ class NodeVolumes:
     @rpc("NodeVolumes.wait_until_unused")
     def wait_until_unused(self, volume: str) -> None:
         """Waits until no pod has the volume. One that was force-deleted is gone from the API before that."""
-        clock = SystemClock()
-        deadline = clock.monotonic() + UNMOUNT_SECONDS
-        while self._session.is_mounted(volume):
-            if clock.monotonic() > deadline:
-                raise CommandError(f"a pod still has volume {volume} mounted; see `skiff logs kubelet` there")
-            time.sleep(POLL_SECONDS)
+        for _ in poll_blocking(SystemClock(), POLL_SECONDS, UNMOUNT_SECONDS):
+            if not self._session.is_mounted(volume):
+                return
+        raise CommandError(f"a pod still has volume {volume} mounted; see `skiff logs kubelet` there")
 
     @rpc("NodeVolumes.keep_excluded", timeout=None)
     def keep_excluded(self, volume: str, restored: Copy, excluded: list[str]) -> None:

@@ -35,7 +35,7 @@ async def test_a_container_that_has_just_restarted_must_keep_running(
 
     monkeypatch.setattr(asyncio, "sleep", sleep)
     monkeypatch.setattr(liveness, "require_running", AsyncMock())
-    monkeypatch.setattr(deploy, "SystemClock", lambda: Mock(monotonic=lambda: now))
+    monkeypatch.setattr(deploy, "SystemClock", lambda: Mock(monotonic=lambda: now, sleep=sleep))
     monkeypatch.setattr(deploy, "diagnose", AsyncMock())
     monkeypatch.setattr(deploy, "format_diagnosis", str)
     project = project_of(app={})

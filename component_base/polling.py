@@ -3,7 +3,7 @@
     async for _ in poll(clock, 0.5, timeout=30):
         if await is_ready():
             return
-    raise CommandError("it is not ready")
+    raise TimeoutError("it is not ready")
 
 The loop's body is the attempt, and leaves the loop when it succeeds. The loop ends by itself once the time is up.
 A delay that grows comes from `component_base.backoff`. Upstream: k8s.io/apimachinery/pkg/util/wait/poll.go.

@@ -1,7 +1,7 @@
 """Plans the restore of a backup file into a state directory, which may hold a cluster.
 
 Nothing is deleted: what the backup replaces moves to STATE/before-restore/TIME. The contents of directories are moved
-rather than the directories, since each may be a mount point. `file_move_journal.py` applies the moves.
+rather than the directories, since each may be a mount point. `file_move_journal` applies the moves.
 """
 
 import asyncio

@@ -15,23 +15,24 @@ import msgspec
 
 from apimachinery.errors import StatusError, tolerate
 from component_base.durability import make_directories
+from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts import maintenance
 from contracts.maintenance import ClusterMaintenance, MaintenanceSpec
 from contracts.storage_operations import Phase
 from skiff.backup import datastore
 from skiff.errors import CommandError
-from skiff.maintenance import cluster_access, coordinator, upgrade_checks
+from skiff.maintenance import cluster_access, execution, upgrade_checks
+from skiff.maintenance.agent_service import HostFacts, NodeMaintenance
 from skiff.maintenance.plan import ControlPlane, Plan, make_plan
 from skiff.maintenance.steps import MaintenanceCheckpoint
 from skiff.node.config import oldest_version, settings
 from skiff.node.host.package_files import Package
 from skiff.node.membership import node_versions
-from skiff.storage.agent.connection import printable
-from skiff.storage.agent.maintenance import HostFacts, NodeMaintenance
-from skiff.storage.agent_client import AgentError, UnknownMethodError
-from skiff.storage.cluster import Cluster, is_ready
-from skiff.storage.operation import FAILURES, ClaimedOperation, describe_failure
+from skiff.operations.agent_client import AgentError, UnknownMethodError
+from skiff.operations.agent_connection import printable
+from skiff.operations.claimed_operation import FAILURES, ClaimedOperation, describe_failure
+from skiff.operations.cluster import Cluster, is_ready
 
 UPLOAD_BYTES = 1 << 20
 KEPT_BACKUPS = 3
@@ -89,11 +90,11 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
         await operation.supervise(_prepare(operation, plan, files))
     except FAILURES as error:
         message = f"{describe_failure(error)}; no node was changed"
-        await coordinator.finish(operation, plan.spec.nodes, Phase.FAILED, message)
+        await execution.finish(operation, plan.spec.nodes, Phase.FAILED, message)
         await _delete(cluster, operation.object)  # its user is told, so it needs no alert
         raise CommandError(message) from error
     first = MaintenanceCheckpoint(uid=operation.object.metadata.uid, spec=plan.spec, since=cluster.clock.now())
-    await coordinator.save_checkpoint(operation, first)
+    await execution.save_checkpoint(operation, first)
     await operation.release()
     return operation.object
 
@@ -103,7 +104,7 @@ async def _delete(cluster: Cluster, operation: ClusterMaintenance) -> None:
         await cluster.client.delete(operation.path, {"preconditions": {"uid": operation.metadata.uid}})
 
 
-async def _prepare(operation: coordinator.Maintenance, plan: Plan, files: Mapping[Package, Path]) -> None:
+async def _prepare(operation: execution.Maintenance, plan: Plan, files: Mapping[Package, Path]) -> None:
     cluster, uid = operation.cluster, operation.object.metadata.uid
     nodes = await cluster.nodes()
     for name, job in plan.jobs.items():
@@ -141,12 +142,9 @@ def _save_datastore(cluster: Cluster, version: str) -> Path:
 async def follow(operation: ClusterMaintenance, cluster: Cluster) -> None:
     """Prints an operation's progress until it has succeeded. Raises CommandError if it fails."""
     last_change = cluster.clock.monotonic()
-    while not operation.status.phase.is_final:
-        if cluster.clock.monotonic() - last_change > operation.spec.timeoutSeconds + SILENCE_SECONDS:
-            raise CommandError(f"the operation no longer reports; see `skiff status` and {maintenance.SHOW_COMMAND}")
-        await cluster.clock.sleep(POLL_SECONDS)
+    async for attempt in poll(cluster.clock, POLL_SECONDS):
         with suppress(StatusError, httpx.TransportError):  # the API may be down while a control-plane node restarts
-            current = await find_current(cluster)
+            current = operation if attempt.is_first else await find_current(cluster)
             if current is None or current.metadata.uid != operation.metadata.uid:
                 raise CommandError("the operation was cancelled")
             if current.status != operation.status:
@@ -154,5 +152,9 @@ async def follow(operation: ClusterMaintenance, cluster: Cluster) -> None:
             if current.status.message != operation.status.message and current.status.phase != Phase.FAILED:
                 cluster.report(printable(current.status.message))
             operation = current
+        if operation.status.phase.is_final:
+            break
+        if cluster.clock.monotonic() - last_change > operation.spec.timeoutSeconds + SILENCE_SECONDS:
+            raise CommandError(f"the operation no longer reports; see `skiff status` and {maintenance.SHOW_COMMAND}")
     if operation.status.phase != Phase.SUCCEEDED:
         raise CommandError(printable(operation.status.message))

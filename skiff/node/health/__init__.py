@@ -1,1 +1,1 @@
-"""The health checks of `skiff status` and `skiff doctor`. To add one, see `registry.py`."""
+"""Holds only a module name by which running nodes start a program. The checks are in `skiff.health`."""

@@ -17,8 +17,8 @@ from skiff.backup import pause_policy
 from skiff.backup.capture import changes, pause, scan
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError
-from skiff.backup.catalog import Consistency
 from skiff.backup.volume_backup import BASE_TIMEOUT_SECONDS, VolumeUploader
+from skiff.repository.catalog import Consistency
 from tests.support.file_trees import describe
 from tests.support.waiting import eventually
 
@@ -256,7 +256,7 @@ def test_a_contradictory_scan_writes_nothing_through_a_link(volume: Path, below_
 
 
 def test_the_volumes_of_a_pod_share_one_limit_of_memory(volume: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scan, "MAX_MEMORY_BYTES", 2000)
+    monkeypatch.setattr("skiff.operations.node_memory.MAX_MEMORY_BYTES", 2000)
     (volume / ("\U00010000" + "x" * 200)).touch()  # four bytes for each character
     first = scan.scan(volume, NONE)
     assert (first.is_too_large, scan.scan(volume, NONE, others=[first]).is_too_large) == (False, True)

@@ -9,15 +9,18 @@ from unittest.mock import Mock
 import pytest
 
 from component_base import mount_table
-from skiff.backup import archive, attempts, datastore, inventory, schedules, suspension
+from skiff.backup import attempts, datastore, schedule_status, suspension
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
 from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ClusterSettings, Layout, Role
 from skiff.node.host import storage_checks
-from tests.unit.skiff.backup.test_restore import skiff
+from skiff.operations import inventory
+from skiff.operations.backup_summary import BackupSummary
+from skiff.repository import archive
+from tests.unit.skiff.restore.node.test_restore import skiff
 
-SUMMARY = archive.BackupSummary(cluster_id="ours")
+SUMMARY = BackupSummary(cluster_id="ours")
 
 
 class Host:
@@ -39,13 +42,13 @@ class Host:
         return skiff(self.layout, "backup", *words, code=code).output
 
     def problems(self) -> str:
-        findings = schedules.check_backup_schedules(settings.require(self.layout), self.layout, time.time())
+        findings = schedule_status.check_backup_schedules(settings.require(self.layout), self.layout, time.time())
         return "\n".join(": ".join((finding.detail, *finding.errors)) for finding in findings if not finding.ok)
 
 
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    def save(_config: Any, _layout: Any, file: Path, _report: Any) -> archive.BackupSummary:
+    def save(_config: Any, _layout: Any, file: Path, _report: Any) -> BackupSummary:
         file.unlink(missing_ok=True)
         archive.write_archive(file, {}, SUMMARY)
         return SUMMARY
@@ -209,5 +212,5 @@ def test_a_directory_that_the_same_count_has_rotated_needs_no_confirmation(host:
 
 
 def test_status_does_not_deny_the_backups_that_are_not_scheduled(host: Host) -> None:
-    [finding] = schedules.check_backup_schedules(settings.require(host.layout), host.layout, time.time())
+    [finding] = schedule_status.check_backup_schedules(settings.require(host.layout), host.layout, time.time())
     assert finding.detail == f"no scheduled one in {host.layout.auto_backups} yet"

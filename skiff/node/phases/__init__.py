@@ -1,1 +1,0 @@
-"""The steps of the lifecycle commands: up, join, down, delete and upgrade."""

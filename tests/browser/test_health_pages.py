@@ -14,7 +14,7 @@ from contracts.problems import PVC, Disk, NodeReport, ObjectReference, ProblemLi
 from contracts.storage_operations import BACKUPS, GROUP, SCHEDULES, VERSION
 from contracts.volume_records import LastBackup, Replica, VolumeRecord
 from skiff.alerts.aggregation import from_findings, new_problem
-from skiff.node.health import backup_coverage
+from skiff.health import backup_coverage
 from skiff.node.host.preflight import Finding
 from tests.browser.conftest import TIMEOUT_MS, Shop, log_in, log_in_as_admin
 from tests.unit.diagnostics.test_problems import tls_data

@@ -72,7 +72,7 @@ def with_target(handler: Callable[..., None]) -> Callable[..., None]:
     @ENGINE
     @wraps(handler)
     def command(state_dir: Path, cluster: str | None, program: str | None, **options: Any) -> None:
-        builds = handler.__name__ == "build" and bool(options["arguments"])  # the toolbox image needs no builder
+        builds = bool(options.get("builder_arguments"))  # without them, `build` makes the toolbox image itself
         try:
             handler(image_targets.resolve(state_dir, cluster, program, builds), **options)
         except RpcError as error:
@@ -211,7 +211,7 @@ def _load_archive(target: Target, archive: Path, name: str) -> None:
     short_help="Build an image from a Dockerfile.",
     context_settings={"ignore_unknown_options": True},
 )
-@click.argument("arguments", nargs=-1, type=click.UNPROCESSED, metavar="[BUILDAH OPTIONS]... [CONTEXT]")
+@click.argument("builder_arguments", nargs=-1, type=click.UNPROCESSED, metavar="[BUILDAH OPTIONS]... [CONTEXT]")
 @click.option(
     "-t", "--tag", "tags", multiple=True, help=f"Image name; can be repeated. Default without CONTEXT: {TOOLBOX_IMAGE}."
 )
@@ -228,7 +228,7 @@ def _load_archive(target: Target, archive: Path, name: str) -> None:
 @with_target
 def build(
     target: Target,
-    arguments: tuple[str, ...],
+    builder_arguments: tuple[str, ...],
     tags: tuple[str, ...],
     dockerfile: Path | None,
     build_args: tuple[str, ...],
@@ -244,11 +244,11 @@ def build(
     For root's cluster without sudo, and for one from `skiff cluster create`, Docker or Podman builds the image instead.
     With sudo, you need neither.
     """
-    if not arguments:
+    if not builder_arguments:
         for tag in tags or [TOOLBOX_IMAGE]:
             _build_toolbox(target, tag)
         return
-    *options, context = *(f"--build-arg={arg}" for arg in build_args), *arguments
+    *options, context = *(f"--build-arg={arg}" for arg in build_args), *builder_arguments
     if not tags:
         fail("-t NAME is required, for example -t skiff.local/app:1")
     file = dockerfile or Path(context, "Dockerfile")

@@ -23,7 +23,12 @@ if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
     echo "setup: installing python3-venv"
     # `make up` runs system-packages.sh at the same time, and apt-get cannot run twice.
     install -d -m 700 /run/skiff-locks
-    flock /run/skiff-locks/setup.lock bash -c 'apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq python3-venv' >/dev/null
+    (
+      flock 9
+      bash deploy/setup/wait-for-apt.sh
+      apt-get update -qq >/dev/null
+      DEBIAN_FRONTEND=noninteractive apt-get install -y -qq python3-venv >/dev/null
+    ) 9>/run/skiff-locks/setup.lock
   else
     echo "setup: $python lacks the venv module; install python3-venv" >&2
     exit 1

@@ -60,6 +60,7 @@ root=${DPKG_ROOT:-}
 install -d -m 700 "$root/run/skiff-locks"
 exec 9>"$root/run/skiff-locks/setup.lock"
 flock 9 # python-environment.sh may run apt-get at the same time
+bash "$(dirname "$0")/wait-for-apt.sh" # before policy-rc.d is written, which would affect that process too
 
 # skiff and its tests run instances of their own of these daemons, so the packages' services stay off.
 declare -A service_of=(

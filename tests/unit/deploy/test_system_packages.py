@@ -1,5 +1,6 @@
 """`deploy/setup/system-packages.sh`, with the real systemctl on a directory, and a script in place of apt-get."""
 
+import fcntl
 import shutil
 import subprocess
 from pathlib import Path
@@ -18,6 +19,14 @@ done
 """
 
 
+def fake_host(root: Path, programs: dict[str, str]) -> dict[str, str]:
+    """Writes shell scripts by name, and returns an environment in which setup runs them and changes only `root`."""
+    for name, script in programs.items():
+        (root / name).write_text(f"#!/bin/sh\n{script}\n")
+        (root / name).chmod(0o755)
+    return {"PATH": f"{root}:/usr/bin:/bin", "DPKG_ROOT": str(root)}
+
+
 @pytest.mark.skipif(shutil.which("systemctl") is None, reason="systemctl is not installed")
 @pytest.mark.parametrize(("host_has", "apt_code"), [("", 0), ("", 1), ("unit", 0), ("config-files", 0)])
 def test_only_the_needless_services_that_setup_installs_are_disabled(
@@ -32,12 +41,29 @@ def test_only_the_needless_services_that_setup_installs_are_disabled(
         "apt-get": f"{APT_GET}exit {apt_code}",
         "dpkg-query": '[ "$3" = haproxy ] && echo config-files' if host_has == "config-files" else "exit 1",
     }
-    for name, script in programs.items():
-        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
-        (tmp_path / name).chmod(0o755)
     command = ["bash", str(SCRIPT), "only", "absent1=containerd", "absent2=haproxy", "absent3=apparmor"]
-    environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "DPKG_ROOT": str(tmp_path)}
+    environment = fake_host(tmp_path, programs)
     assert subprocess.run(command, env=environment, check=False).returncode == apt_code
     enabled = {link.stem for link in (tmp_path / "etc/systemd/system/multi-user.target.wants").iterdir()}
     assert enabled == ({"apparmor", "haproxy"} if host_has else {"apparmor"})
     assert not (tmp_path / "usr/sbin/policy-rc.d").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["dpkg/lock-frontend", "apt/lists/lock"])
+def test_setup_waits_for_another_package_manager(name: str, tmp_path: Path) -> None:
+    lock = tmp_path / "var/lib" / name
+    lock.parent.mkdir(parents=True)
+    (tmp_path / "usr/sbin").mkdir(parents=True)
+    environment = fake_host(tmp_path, {"id": "echo 0", "apt-get": 'test -e "$DPKG_ROOT/released"'})
+    command = ["bash", str(SCRIPT), "only", "absent=package"]
+    with lock.open("w") as file:
+        fcntl.lockf(file, fcntl.LOCK_EX)
+        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as setup:
+            assert setup.stdout
+            has_waited = any(line.startswith("setup: waiting for") for line in setup.stdout)
+            has_policy = (tmp_path / "usr/sbin/policy-rc.d").exists()
+            (tmp_path / "released").touch()
+            fcntl.lockf(file, fcntl.LOCK_UN)
+            setup.communicate()
+    assert (has_waited, has_policy, setup.returncode) == (True, False, 0)

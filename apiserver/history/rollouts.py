@@ -73,7 +73,7 @@ class Rollouts:
             if rollback_time is None:
                 return
             time = rollback_time
-            title += ", a return to an earlier one"
+            title += f", a return to {_former_revision(revision)}"
         template = _template(revision)
         earlier = _template(previous) if previous else None
         entry = Entry(
@@ -94,6 +94,13 @@ class Rollouts:
         workload = self._workloads.pop(metadata["uid"], ("", ""))
         if self._latest.get(workload, (0, ""))[1] == metadata["name"]:
             del self._latest[workload]
+
+
+def _former_revision(revision: Obj) -> str:
+    """Names what a renumbered object was before. Only ReplicaSets record that."""
+    annotations = revision["metadata"].get("annotations") or {}
+    number = annotations.get("deployment.kubernetes.io/revision-history", "").rpartition(",")[2]
+    return f"revision {number}" if number.isdecimal() and len(number) < 10 else "an earlier one"
 
 
 def _controller(obj: Obj) -> Obj:

@@ -76,7 +76,7 @@ export function Happenings({ scope, rows, search = "" }) {
     ${!found.length && html`<${Text} size="sm">No entries in this period.<//>`}
     <ul className="happenings">${found.slice(0, limit).map((entry, index) => html`<${Row} key=${index} entry=${entry} from=${from} to=${to} />`)}</ul>
     ${found.length > limit && html`<${Button} variant="subtle" size="xs" onClick=${() => setLimit(limit + MORE_ROWS)}>Show earlier entries (${found.length - limit})<//>`}
-    <${Text} size="xs" c="dimmed" mt="xs">Recorded by ${recorder} since ${dateTime(recordedSince, "short")}. Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}.<//>`;
+    <${Text} size="xs" c="dimmed" mt="xs">Recorded on host ${recorder} since ${dateTime(recordedSince, "short")}. Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}.<//>`;
 }
 
 /** Whether each chart has a row of its own. */

@@ -47,7 +47,7 @@ async def timeline_command(
     else:
         click.echo("No entries in this time.", err=True)
     hint = "" if everywhere or words else " -A adds the nodes, backups and other namespaces."
-    click.echo(f"Recorded by {timeline.recorder} since {local_time(timeline.recordedSince)}.{hint}", err=True)
+    click.echo(f"Recorded on host {timeline.recorder} since {local_time(timeline.recordedSince)}.{hint}", err=True)
 
 
 def _row(entry: Entry, with_namespace: bool) -> list[str]:

@@ -50,6 +50,14 @@ def test_a_rollout_and_its_undo_are_one_entry_each(web: Workload) -> None:
     assert undone == [(LATER, "revision 3, a return to an earlier one: image web:2 → web:1")]
 
 
+def test_the_undo_of_a_deployment_names_the_revision_that_returns() -> None:
+    web = Workload("Deployment")
+    web.observe(web.store("web-b", 4, template("web:2")))
+    undone = web.store("web-a", 5, template())
+    undone["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"] = "1,3"
+    assert web.observe(undone) == [(LATER, "revision 5, a return to revision 3: image web:2 → web:1")]
+
+
 def test_a_replay_invents_no_time_for_an_undo(web: Workload) -> None:
     web.observe(web.store("web-b", 2, template("web:2")), None)
     assert not web.observe(web.store("web-a", 3, template()), None)

@@ -99,7 +99,7 @@ def load_pod_networks(
 def load_network_file(path: str) -> CniNetworkConfigList:
     """Loads one CNI network configuration. Raises CniError."""
     try:
-        with open(path, encoding="utf-8") as file:
+        with open(path, encoding="utf-8", errors="replace") as file:  # as Go's JSON parser does
             return parse_network_list(file.read(), path)
     except OSError as error:
         raise CniError(f"{path} cannot be read: {error.strerror}") from error

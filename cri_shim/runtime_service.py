@@ -220,8 +220,9 @@ class RuntimeService:
         response.status.conditions.add(type="RuntimeReady", status=True)
         network = response.status.conditions.add(type="NetworkReady", status=True)
         try:
-            default_network, _bundled = await asyncio.to_thread(load_pod_networks, shim.settings.cni_conf_dir, {})
-            shim.cni.check_plugins(default_network)
+            default_network, bundled = await asyncio.to_thread(load_pod_networks, shim.settings.cni_conf_dir, {})
+            # A missing chained plugin only stops new pods. A NotReady node would lose its running ones too.
+            shim.cni.check_plugins(bundled or default_network)
         except CniError as error:
             network.status = False
             network.reason = "NetworkPluginNotReady"

@@ -10,7 +10,7 @@ import json
 import logging
 from collections.abc import Callable
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
@@ -29,7 +29,8 @@ Config = dict[str, Any]
 
 
 class _Plugin(msgspec.Struct):
-    type: str
+    #: The name of a binary.
+    type: Annotated[str, msgspec.Meta(pattern="^[^/]+$")]
 
 
 class _PluginList(msgspec.Struct):
@@ -37,7 +38,7 @@ class _PluginList(msgspec.Struct):
 
 
 def parse_list(content: bytes) -> Config:
-    """Parses a .conflist file, or a .conf file as a list with one plugin. Raises msgspec.MsgspecError."""
+    """Parses a .conflist file, or a .conf file as a list with one plugin. Raises ValueError."""
     config = msgspec.json.decode(content, type=Config)
     if "plugins" not in config:
         config = {"cniVersion": config.get("cniVersion"), "name": config.get("name"), "plugins": [config]}
@@ -98,7 +99,7 @@ class CniChaining:
             errors: list[str] = []
             try:
                 found_multus = await asyncio.to_thread(self._sync_files, *self._directories, errors)
-            except (OSError, msgspec.MsgspecError) as error:
+            except (OSError, ValueError) as error:
                 found_multus = False
                 errors.append(f"cannot update the CNI configuration: {error}")
             if not found_multus:
@@ -120,7 +121,7 @@ class CniChaining:
         try:
             edited = _read(published)
             is_valid = True
-        except msgspec.MsgspecError as error:
+        except ValueError as error:
             # Somebody is writing it, or has made a mistake. Neither may drop a plugin, which may enforce something.
             errors.append(f"{published} is invalid, so its last valid plugins apply; correct or delete it: {error}")
             edited = _read(private / CHAINED_FILE)
@@ -143,7 +144,7 @@ def _find_multus(shared: Path, default_network: Config) -> Config | None:
             continue
         try:
             config = _read(path)
-        except (OSError, msgspec.MsgspecError):  # the thick plugin does not write its file atomically
+        except (OSError, ValueError):  # the thick plugin does not write its file atomically
             continue
         if config is not None and (multus := multus_over(config, default_network)):
             return multus

@@ -64,7 +64,9 @@ def check_deletion(obj: Obj, evidence: Evidence) -> list[Finding]:
         return []
     if node_name and (node := evidence.get("Node", "", node_name)) and not is_true(node, "Ready"):
         return [finding.causing(f"{title} stays Terminating") for finding in evidence.follow(node)]
-    if node_name and remaining > 0:
+    if node_name and (failure := _failure_to_stop(obj, evidence)):
+        finding = failure.causing(f"{title} stays Terminating")
+    elif node_name and remaining > 0:
         has_hook = any(field(spec, "lifecycle.preStop") for spec in container_specs(obj))
         reason = (
             "its preStop hook or its process has not ended" if has_hook else "its process has not exited on SIGTERM"
@@ -93,3 +95,12 @@ def check_deletion(obj: Obj, evidence: Evidence) -> list[Finding]:
         fix = f"if it is stuck, check its node: {command}" if node_name else "wait"
         finding = symptom(f"{title} is being deleted", fix)
     return [finding.observing(f"{title} has the deletionTimestamp {obj['metadata']['deletionTimestamp']}")]
+
+
+def _failure_to_stop(pod: Obj, evidence: Evidence) -> Finding | None:
+    """Explains the latest error that the runtime returned when the kubelet tried to stop a pod that is being deleted."""
+    deleted_at = time_at(pod, "metadata.deletionTimestamp") - field(pod, "metadata.deletionGracePeriodSeconds", 0)
+    for event in evidence.warnings(pod, since=deleted_at):
+        if event["reason"] == "FailedKillPod":
+            return messages.explain(f"FailedKillPod: {event['message']}", pod, evidence)
+    return None

@@ -129,7 +129,12 @@ class PodStopper:
                     group.create_task(stop(target, tuple(predecessors), event))
                 predecessors += stopped_events
         for sandbox in runtime_pod.sandboxes:
-            await self._runtime.stop_sandbox(sandbox.id)
+            try:
+                await self._runtime.stop_sandbox(sandbox.id)
+            except CriError as failure:
+                message = f'error killing pod: failed to "KillPodSandbox" for "{pod.uid}" with KillPodSandboxError'
+                self._events.event(pod_reference(pod), WARNING, "FailedKillPod", f'{message}: "{failure}"')
+                raise
         return not failed
 
     async def run_hook(

@@ -69,7 +69,7 @@ def check(node: ClusterSettings, stored: ClusterSettings | None, layout: Layout,
 
 def _check_cni_chaining(node: ClusterSettings, layout: Layout) -> None:
     if not node.pods:
-        raise CommandError("--cni-chaining: this node runs no pods")
+        raise CommandError("--cni-chaining: this node runs no pods; pass --no-cni-chaining")
     if is_rootless():
         raise CommandError(f"--cni-chaining: a rootless node has no access to the LAN or to {standard_paths.CNI_BIN}")
     if not node.uses_standard_paths(layout) and not _wants_standard_paths(node, layout):

@@ -11,6 +11,7 @@ from contracts.cni_chaining import BUNDLED_FILE, CHAINED_FILE, MULTUS_FILE, NETW
 from cri_shim import linux_syscalls
 from cri_shim.cni import CniClient, CniError, load_pod_networks
 from cri_shim.records import SandboxRecord
+from cri_shim.runtime_service import RuntimeService
 from cri_shim.sandboxes import sandboxes
 from cri_shim.settings import ShimSettings
 from cri_shim.shim_context import SandboxContainerStore, ShimContext
@@ -47,6 +48,20 @@ def test_with_another_provider_all_pods_use_the_first_file(tmp_path: Path) -> No
     write(tmp_path / "00-multus.conflist", "multus")
     write(tmp_path / "10-calico.conflist", "calico")
     assert last_plugin(tmp_path, {}) == "multus"
+
+
+def test_a_file_in_another_encoding_loads(tmp_path: Path) -> None:
+    (tmp_path / "10-calico.conf").write_bytes('{"name": "k8s", "type": "calico", "note": "Büro"}'.encode("latin-1"))
+    assert last_plugin(tmp_path, {}) == "calico"
+
+
+@pytest.mark.parametrize(("installed", "is_ready"), [("bridge", True), ("istio-cni", False)])
+async def test_a_missing_chained_plugin_leaves_the_node_ready(directory: Path, installed: str, is_ready: bool) -> None:
+    (directory / installed).touch(0o755)
+    traits = Mock(recursive_read_only=False, user_namespaces=False)
+    shim = ShimContext(ShimSettings(cni_conf_dir=str(directory)), traits, Mock(), CniClient([str(directory)]))
+    response = await RuntimeService(AsyncMock(shim=shim)).status(cri.StatusRequest(), Mock())
+    assert {item.type: item.status for item in response.status.conditions}["NetworkReady"] == is_ready
 
 
 @pytest.mark.parametrize("multus_error", [None, CniError("it was uninstalled")])

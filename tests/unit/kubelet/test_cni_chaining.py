@@ -16,6 +16,7 @@ from tests.unit.kubelet.harness import KubeletHarness
 ISTIO = {"type": "istio-cni", "name": "istio-cni"}
 THICK = {"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus-shim"}
 THICK_ON_SKIFF = THICK | {"clusterNetwork": f"/host/etc/cni/net.d/{PUBLISHED_FILE}"}
+LATIN_1 = '{"name": "Büro"}'.encode("latin-1")
 CALICO = {"cniVersion": "0.3.1", "name": "k8s-pod-network", "plugins": [{"type": "calico"}]}
 
 
@@ -92,13 +93,20 @@ async def test_a_new_pod_cidr_keeps_chained_plugins_and_reaches_the_thin_plugin(
     assert read(node.private / MULTUS_FILE) == thin(chained)
 
 
-async def test_a_damaged_file_is_reported_once_and_drops_no_plugin(node: Node) -> None:
+async def test_a_leftover_in_another_encoding_does_not_hide_multus(node: Node) -> None:
+    (node.shared / "00-multus-old.conf").write_bytes(LATIN_1)
+    await node.install("00-multus.conf", THICK_ON_SKIFF)
+    assert node.chaining.has_multus
+
+
+@pytest.mark.parametrize("content", [b'{"plugins": [', LATIN_1, b'{"plugins": [{"type": "/opt/cni/bin/tuning"}]}'])
+async def test_a_damaged_file_is_reported_once_and_drops_no_plugin(node: Node, content: bytes) -> None:
     await node.append(ISTIO)
-    node.published.write_text('{"plugins": [')
+    node.published.write_bytes(content)
     for _ in range(2):
         await node.chaining.sync()
     assert read(node.private / CHAINED_FILE)["plugins"][-1] == ISTIO
-    assert node.published.read_text() == '{"plugins": ['
+    assert node.published.read_bytes() == content
     assert len(node.warnings) == 1
     node.published.unlink()
     await node.chaining.sync()

@@ -39,6 +39,17 @@ async def test_a_finished_job_keeps_its_containers_until_it_is_deleted(bench: Ku
     await bench.until(lambda: not bench.runtime.made and not bench.runtime.boxes)
 
 
+async def test_a_sandbox_that_cannot_be_stopped_is_reported(bench: KubeletHarness) -> None:
+    path = bench.pod("a")
+    await bench.until(lambda: bench.phase(path) == "Running")
+    bench.runtime.fail["stop_sandbox"] = "the CNI plugin is gone"
+    bench.api.delete_pod(path)
+    await bench.until(lambda: "FailedKillPod" in bench.events.reasons)
+    assert path in bench.api.objects
+    bench.runtime.fail.clear()
+    await bench.until(lambda: path not in bench.api.objects)
+
+
 async def test_admission_ignores_stale_node_state(bench: KubeletHarness) -> None:
     """The pod came because people had changed the Node; the watch of the Node does not tell of it yet."""
     bench.agent.state.taints = [{"key": "repair", "effect": "NoExecute"}]

@@ -39,3 +39,12 @@ def test_a_pod_that_waits_for_multus() -> None:
     pending["metadata"]["annotations"] = {NETWORKS_ANNOTATION: "lan"}
     (finding,) = why(pending, event("FailedCreatePodSandBox", message)).findings
     assert "Multus is not installed or not running on node n1" in finding.cause
+
+
+@pytest.mark.parametrize(
+    "message",
+    ["cni plugin tunning is not in /usr/lib/cni:/opt/cni/bin", 'failed to find plugin "tunning" in path [/opt/cni/bin]'],
+)
+def test_a_missing_plugin(message: str) -> None:
+    (finding,) = why(pod(waiting("ContainerCreating", "")), event("FailedCreatePodSandBox", message)).findings
+    assert finding.cause == "node n1 lacks the CNI plugin tunning"

@@ -41,6 +41,15 @@ def test_a_failed_restart_is_not_blamed_on_the_last_exit() -> None:
     assert "lacks the runtime handler" not in cause(exited, failed | {"lastTimestamp": "2026-01-02T02:57:00Z"})
 
 
+def test_a_pod_outlives_its_runtime() -> None:
+    deleted = pod({"state": {"running": {}}})
+    deleted["metadata"] |= {"deletionTimestamp": "2026-01-02T02:50:30Z", "deletionGracePeriodSeconds": 30}
+    failed = event("FailedKillPod", 'error killing pod: "fork/exec /usr/bin/crun: no such file or directory: unknown"')
+    expected = "node n1 cannot stop the pod, since /usr/bin/crun, which started it, was removed"
+    assert cause(deleted, failed | {"lastTimestamp": "2026-01-02T02:50:01Z"}).startswith(expected)
+    assert "is being deleted" in cause(deleted, failed | {"lastTimestamp": "2026-01-02T02:40:00Z"})
+
+
 def test_the_class_is_missing() -> None:
     failed = event("FailedCreatePodSandBox", 'pod rejected: RuntimeClass "nvidia" not found')
     creating = pod(waiting("ContainerCreating", ""))

@@ -98,7 +98,7 @@ def check_deletion(obj: Obj, evidence: Evidence) -> list[Finding]:
 
 
 def _failure_to_stop(pod: Obj, evidence: Evidence) -> Finding | None:
-    """Explains the latest error that the runtime returned when the kubelet tried to stop a pod that is being deleted."""
+    """Explains the latest error with which the runtime failed to stop a pod that is being deleted."""
     deleted_at = time_at(pod, "metadata.deletionTimestamp") - field(pod, "metadata.deletionGracePeriodSeconds", 0)
     for event in evidence.warnings(pod, since=deleted_at):
         if event["reason"] == "FailedKillPod":

@@ -43,7 +43,10 @@ def test_a_pod_that_waits_for_multus() -> None:
 
 @pytest.mark.parametrize(
     "message",
-    ["cni plugin tunning is not in /usr/lib/cni:/opt/cni/bin", 'failed to find plugin "tunning" in path [/opt/cni/bin]'],
+    [
+        "cni plugin tunning is not in /usr/lib/cni:/opt/cni/bin",
+        'failed to find plugin "tunning" in path [/opt/cni/bin]',
+    ],
 )
 def test_a_missing_plugin(message: str) -> None:
     (finding,) = why(pod(waiting("ContainerCreating", "")), event("FailedCreatePodSandBox", message)).findings

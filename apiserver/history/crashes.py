@@ -19,7 +19,7 @@ from apimachinery.errors import StatusError
 from apiserver.history import entries
 from apiserver.history.batch import Diagnosis, Tier, record_id
 from apiserver.history.rollouts import revision_of_pod
-from apiserver.history.rows import REPEAT_SECONDS
+from apiserver.history.rows import SLOW_LOOP_SECONDS, longest_pause
 from apiserver.history.sources import Sources
 from apiserver.history.tracker import Tracker
 from apiserver.proxy.options import ProxyHandlers
@@ -97,6 +97,7 @@ def run_diagnosis(snapshot: bytes) -> Diagnosis:
 class _CrashLoop:
     """The successive exits of a workload's container that make one row. Times are monotonic."""
 
+    diagnosed: Entry
     last_exit: float
     next_diagnosis: float
     exits: int = 0
@@ -128,7 +129,7 @@ class CrashRecorder:
         now = self._clock.monotonic()
         identity = placed.namespaceUID, placed.workload, placed.revision, placed.container, placed.reason
         loop = self._loops.get(identity)
-        is_new = loop is None or now - loop.last_exit > REPEAT_SECONDS
+        is_new = loop is None or now - loop.last_exit > longest_pause(loop.diagnosed, placed)
         self._tracker.add(key, placed, self._clock.now(), is_urgent=is_new)
         entry_id = record_id(placed, key)
         if entry_id not in self._tracker.pending.records:  # it was dropped in a flood
@@ -141,7 +142,7 @@ class CrashRecorder:
         tier = self._tracker.tier(placed.namespaceUID)
         if not self._may_diagnose(placed.namespaceUID, tier):
             return
-        loop = self._loops[identity] = _CrashLoop(now, now + REFRESH_SECONDS)
+        loop = self._loops[identity] = _CrashLoop(placed, now, now + REFRESH_SECONDS)
         termination = entries.termination(pod, key)
 
         async def diagnose() -> None:
@@ -157,7 +158,7 @@ class CrashRecorder:
         task.add_done_callback(self._tasks[tier].discard)
 
     def forget_ended_loops(self) -> None:
-        oldest = self._clock.monotonic() - REPEAT_SECONDS
+        oldest = self._clock.monotonic() - SLOW_LOOP_SECONDS
         self._loops = {identity: loop for identity, loop in self._loops.items() if loop.last_exit >= oldest}
 
     def cancel(self) -> None:

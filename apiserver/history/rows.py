@@ -14,6 +14,8 @@ from contracts.problems import INTERVAL_SECONDS
 
 #: Repetitions become one entry unless they are further apart. A crash loop waits up to five minutes.
 REPEAT_SECONDS = 360.0
+#: The same for exits that look alike. For the kubelet, a loop goes on until a run lasts ten minutes.
+SLOW_LOOP_SECONDS = REPEAT_SECONDS + 600.0
 #: A problem is listed until the next check.
 LINGER_SECONDS = REPEAT_SECONDS + INTERVAL_SECONDS
 #: The Events that accompany a container's exit.
@@ -39,7 +41,7 @@ def merge_repetitions(entries: Iterable[Entry]) -> list[Entry]:
         workload = entry.workload or entry.object
         key = entry.namespaceUID, workload, entry.category, entry.reason, entry.container, entry.revision
         index = last_index.get(key) if entry.category in ("event", "restart") else None
-        if index is None or entry.start - merged[index].end > REPEAT_SECONDS:
+        if index is None or entry.start - merged[index].end > longest_pause(merged[index], entry):
             last_index[key] = len(merged)
             merged.append(entry)
             continue
@@ -52,6 +54,12 @@ def merge_repetitions(entries: Iterable[Entry]) -> list[Entry]:
             object=first.object if first.object == entry.object else workload,
         )
     return merged
+
+
+def longest_pause(earlier: Entry, later: Entry) -> float:
+    """Returns the seconds that may pass between two entries of one row."""
+    is_same_exit = later.category == "restart" and later.warning and later.message == earlier.message
+    return SLOW_LOOP_SECONDS if is_same_exit else REPEAT_SECONDS
 
 
 def _information(entry: Entry) -> tuple[bool, bool, int]:

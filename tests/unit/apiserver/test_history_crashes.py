@@ -38,6 +38,15 @@ def test_a_crash_loop_is_one_row_with_its_first_diagnosis() -> None:
     assert [entry.reason for entry in row.related] == ["Unhealthy", "BackOff", "PodsNotReady"]
 
 
+@pytest.mark.parametrize("run_seconds", [90, 599])
+def test_a_loop_that_is_slow_to_crash_is_one_row(run_seconds: int) -> None:
+    """The kubelet waits five minutes before each run. Another exit code after such a pause is another incident."""
+    times = [NOW + number * (300 + run_seconds) for number in range(40)]
+    exits = [replace(EXIT, start=time, end=time) for time in times]
+    exits[-1] = replace(exits[-1], message="container app exited with code 9")
+    assert [row.count for row in rows.to_rows(exits)] == [1, 39]
+
+
 @pytest.mark.parametrize(
     "other",
     [
@@ -126,8 +135,8 @@ class Recording:
         self.reads += 1
         return log_at(self.clock.monotonic(), "fatal: no config") if self.is_reachable else None
 
-    def crash(self, name: str, namespace: str = "shop", owner: str = "", container: str = "app") -> None:
-        ended = {"exitCode": 1, "finishedAt": timestamps.format(self.clock.now())}
+    def crash(self, name: str, namespace: str = "shop", owner: str = "", container: str = "app", code: int = 1) -> None:
+        ended = {"exitCode": code, "finishedAt": timestamps.format(self.clock.now())}
         pod = self.objects.put(
             "pods",
             name,
@@ -156,12 +165,19 @@ def recording(monkeypatch: pytest.MonkeyPatch) -> Recording:
 
 async def test_a_loop_is_diagnosed_at_its_start_and_then_rarely(recording: Recording) -> None:
     counts = []
-    for seconds in (0, 10, 300, 300, 300, 300, 3600):
+    for seconds in (0, 10, 300, 420, 300, 300, 3600):
         recording.clock.advance(seconds)
         recording.crash("web")
         counts.append(len(await recording.diagnosed()))
     assert counts == [1, 0, 0, 0, 1, 0, 1]
     assert len(recording.early_writes) == 4, "only the two starts and their diagnoses are written at once"
+
+
+async def test_each_row_has_a_diagnosis(recording: Recording) -> None:
+    for code in (1, 2):
+        recording.crash("web", code=code)
+        assert await recording.diagnosed()
+        recording.clock.advance(420)
 
 
 async def test_500_pods_of_one_workload_get_a_few_diagnoses(recording: Recording) -> None:

@@ -1,8 +1,15 @@
 """Rollouts in the history."""
 
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+
 import pytest
 
 from apimachinery import Obj, timestamps
+from apiserver.history.batch import Batch, Record, Tier
+from apiserver.history.database import Database
+from apiserver.history.queries import Query, read_entries
 from apiserver.history.rollouts import Rollouts, revision_of_pod
 from tests.unit.apiserver.memory_objects import START, MemoryObjects
 
@@ -53,6 +60,19 @@ def test_a_rollout_and_its_undo_are_one_entry_each(web: Workload) -> None:
 def test_a_replay_invents_no_time_for_an_undo(web: Workload) -> None:
     web.observe(web.store("web-b", 2, template("web:2")), None)
     assert not web.observe(web.store("web-a", 3, template()), None)
+
+
+def test_a_replay_after_an_undo_keeps_what_the_bad_rollout_changed(web: Workload, tmp_path: Path) -> None:
+    """The undo has renumbered the first revision, so the restarted recorder has nothing to compare the second with."""
+    second = web.store("web-b", 2, template("web:2"))
+    with closing(Database(tmp_path)) as saved:
+        for rollouts in (web.rollouts, Rollouts(web.objects)):
+            ((_, entry),) = rollouts.observe(second, None)
+            saved.write(Batch({1: Record(Tier.NEW_NAMESPACES, entry)}, []), b"{}", LATER)
+            web.store("web-a", 3, template())
+        query = Query(resource="timeline", since=0, until=LATER)
+        ((row,), _, _), _ = saved.read(Batch({}, []), partial(read_entries, query))
+    assert row.message == "revision 2: image web:1 → web:2"
 
 
 def test_changes_are_named_without_their_values(web: Workload) -> None:

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 import msgspec
 from msgspec.structs import asdict, replace
 
-from apimachinery import errors
+from apimachinery import errors, timestamps
 from apiserver.interfaces import InternalObjectClient
 from apiserver.proxy.options import ProxyHandlers
 from apiserver.request.exchange import HttpExchange
@@ -68,8 +68,7 @@ class IngressTrafficApi:
             raise errors.path_not_found()
         if target.verb != "list" or target.name:  # a permission for one name must not return everything
             raise errors.method_not_allowed(target.resource, api.GROUP, target.verb)
-        if target.namespace and self._objects.get(require("v1", "namespaces"), "", target.namespace) is None:
-            raise errors.not_found("namespaces", "", target.namespace)
+        created = self._creation_time(target.namespace) if target.namespace else 0.0
         query = _parse_query(target.resource, target.namespace, exchange.query)
         positions = {}
         for entry in filter(None, exchange.query.get("after", "").split(",")):
@@ -81,11 +80,19 @@ class IngressTrafficApi:
             reports, warnings = await self._collect(query, positions)
         finally:
             self._running -= Counter([query.namespace])
+        reports = {node: since(report, created) for node, report in reports.items()}
         if query.resource == api.TRAFFIC:
             body = msgspec.json.encode(merge_traffic(reports, warnings, self._clock.now()))
         else:
             body = msgspec.json.encode(merge_access_logs(reports, warnings, positions, query.limit))
-        await exchange.respond_json(200, body)
+        await exchange.respond(200, body + b"\n")  # unlike `respond_json`, this keeps the lines out of the audit log
+
+    def _creation_time(self, name: str) -> float:
+        """Raises StatusError 404."""
+        namespace = self._objects.get(require("v1", "namespaces"), "", name)
+        if namespace is None:
+            raise errors.not_found("namespaces", "", name)
+        return timestamps.parse_or(namespace["metadata"].get("creationTimestamp"), 0.0)
 
     async def _collect(self, query: NodeQuery, positions: Mapping[str, str]) -> tuple[dict[str, NodeReport], list[str]]:
         """Returns the reports by node, and a warning for each node without one."""
@@ -115,6 +122,15 @@ def _parse_query(resource: str, namespace: str, parameters: Mapping[str, str]) -
         return msgspec.convert(fields, NodeQuery, strict=False)
     except msgspec.ValidationError:
         raise errors.bad_request(f"tailLines must be between 0 and {api.MAX_LINES}") from None
+
+
+def since(report: NodeReport, created: float) -> NodeReport:
+    """Returns a report without the requests from before its namespace was created.
+
+    Routes are logged by name. A node that was cut off while the namespace was replaced has kept the earlier tenant's.
+    """
+    lines = [line for line in report.lines if line.time >= created]
+    return replace(report, lines=lines, minutes=[minute for minute in report.minutes if minute.time + 60 > created])
 
 
 def merge_access_logs(

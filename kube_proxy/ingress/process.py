@@ -12,6 +12,7 @@ import os
 import pwd
 import re
 import signal
+import stat
 import subprocess
 from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
@@ -33,7 +34,8 @@ LOG_PIPE_BYTES = 1 << 20
 #: The most Runtime API commands per line.
 MAX_COMMANDS = 100
 MALLOC_TRIM_BYTES = 64 << 20
-_BIND_FAILURE = re.compile(r"frontend port-(\d+)\b.*cannot bind")
+#: Only in messages such as `[ALERT]`: until it is replaced, the master of an earlier version logs requests there, too.
+_BIND_FAILURE = re.compile(r"^\[.*frontend port-(\d+)\b.*cannot bind", re.MULTILINE)
 TIMEOUT_SECONDS, POLL_SECONDS = 10.0, 0.02
 
 
@@ -108,7 +110,7 @@ class HaproxyProcess:
         pipe = self.open_log_pipe()
         try:
             master_socket = f"{self.directory / MASTER_SOCKET},mode,600"
-            self._child = child = await self._spawn("-W", "-S", master_socket, *arguments, stdin=pipe)
+            self._child = child = await self._spawn("-W", "-S", master_socket, *arguments, stdout=pipe)
         finally:
             os.close(pipe)
         try:
@@ -129,7 +131,7 @@ class HaproxyProcess:
 
     def _has_log_pipe(self, pid: int) -> bool:
         try:
-            return os.readlink(f"/proc/{pid}/fd/0") != os.devnull
+            return stat.S_ISFIFO(os.stat(f"/proc/{pid}/fd/1").st_mode)
         except OSError:
             return True  # without certainty, each reload would replace the master
 
@@ -186,10 +188,10 @@ class HaproxyProcess:
         """Returns the fields of the Runtime API's `show info`. Raises HaproxyError."""
         return dict(line.partition(": ")[::2] for line in (await self.command("show info")).splitlines())
 
-    async def _spawn(self, mode: str, *arguments: str, stdin: int = subprocess.DEVNULL) -> subprocesses.Process:
+    async def _spawn(self, mode: str, *arguments: str, stdout: int | None = None) -> subprocesses.Process:
         """Starts haproxy.
 
-        Its output goes to a log file, since each reload logs five lines. Validation truncates the file.
+        Its messages go to a log file, since each reload logs five lines. Validation truncates the file.
         """
         command = ["haproxy", mode, "-f", str(self.directory / CONFIG_FILE), *arguments]
         log = self.directory / LOG_FILE
@@ -200,8 +202,8 @@ class HaproxyProcess:
                 return await asyncio.to_thread(
                     subprocesses.start,
                     command,
-                    stdin=stdin,
-                    stdout=output,
+                    stdin=subprocess.DEVNULL,
+                    stdout=output if stdout is None else stdout,
                     stderr=output,
                     start_new_session=True,
                     # HAProxy allocates and frees a buffer per request. This keeps glibc from returning them to the

@@ -27,6 +27,11 @@ NO_ROUTE = "-"
 _LINE = re.compile(
     r'^\S+ - - \[[^]]{26}\] "[^"]*" (-?\d{1,3}) \d+ "-"(?: "[^"]*" "[^"]*")? (\S+) (-?\d{1,12}) \S\S$', re.MULTILINE
 )
+#: A request without a route. The groups are its line up to the method, the rest up to the host, status and host.
+_UNROUTED = re.compile(r'^([^"\n]*"\S*) \S*( [^"]*" (-?\d+) \d+ "-" "[^"]*") "([^"]*)"(?= - )', re.MULTILINE)
+_AUTHORITY = re.compile(r"([\w.~-]+|\[[\w:.%]+\])(:\d*)?")
+#: Java's servers put the session's ID into the path until they have seen a cookie.
+_SESSION_ID = re.compile(r';(?:jsessionid|JSESSIONID)=[^ "/;]*')
 #: The route is the third field from the end of a line.
 _ROUTE_FIELD = -3
 _PRINTABLE = bytes(byte if 32 <= byte < 127 or byte == ord("\n") else ord("?") for byte in range(256))
@@ -85,11 +90,13 @@ class TrafficStore:
         """Records whole lines of HAProxy's output. Returns those of requests, as printable ASCII."""
         text = output.translate(_PRINTABLE).decode()
         requests = _LINE.findall(text)
-        if len(requests) != text.count("\n"):  # HAProxy also reports failed handshakes, reloads and errors of Lua
+        # HAProxy also reports failed handshakes, reloads and errors of Lua.
+        if len(requests) != text.count("\n") or not text.endswith("\n"):
             text = "".join([f"{line}\n" for line in text.split("\n") if _LINE.match(line)])
             requests = _LINE.findall(text)
         if not requests:
             return ""
+        text = _without_credentials(text)
         for (status, route, milliseconds), count in Counter(requests).items():
             statistics = self._routes.get(route) or self._routes[NO_ROUTE]
             statistics.add(int(status), int(milliseconds) / 1000, count, _minute_start(now))
@@ -163,6 +170,21 @@ class TrafficStore:
                     requests.add(f'{labels},code="{status_class}"', count)
                 durations.add_distribution(labels, statistics.latencies)
         return [requests, durations]
+
+
+def _without_credentials(text: str) -> str:
+    """Removes what HAProxy's own omission of queries and users misses."""
+    if f'" {NO_ROUTE} ' in text:
+        text = _UNROUTED.sub(_without_malformed_url, text)
+    return _SESSION_ID.sub("", text)
+
+
+def _without_malformed_url(match: re.Match[str]) -> str:
+    """Omits path and host if a client has split its URL wrongly, since either may then hold a password or query."""
+    start, middle, status, host = match.groups()
+    if _AUTHORITY.fullmatch(host) or (not host and status != "400"):
+        return match[0]
+    return f'{start} -{middle} "-"'
 
 
 def _minute_start(now: float) -> int:

@@ -91,7 +91,7 @@ def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:
         layout.linked_kubelet_root: standard_files.KUBELET_ENTRIES,
         layout.kubelet: (*standard_files.KUBELET_ENTRIES, "pki", layout.linked_kubelet_root.name),
         layout.pki: ("*.crt", "*.key", "*.pub", "encryption.*", "etcd", "outside-etcd"),
-        layout.logs: ("pods", "containers", "kube_proxy.log"),
+        layout.logs: ("pods", "containers", "kube_proxy.log", "ingress/access*.log"),
     }
     if not _shares_volumes(layout):
         entries[storage_checks.volumes_directory(layout)] = ("pvc-*", ".skiff-*", ".claims", ".trash", ".incoming")

@@ -98,6 +98,12 @@ async def test_a_client_can_neither_forge_a_line_nor_avoid_its_own(harness: Prox
         b'GET /"%0a\xc2\x9b HTTP/1.1\r\nHost: h\r\n\r\n',
         b"GET http://ann:secret@h/a?secret HTTP/1.1\r\nHost: h\r\n\r\n",
         b"GET http://h?secret/secret HTTP/1.1\r\nHost: h\r\n\r\n",
+        b"GET http://h?next=/secret HTTP/1.0\r\n\r\n",
+        b"GET http://ann:a/secret@h/ HTTP/1.0\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: ann:secret@h\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: ann:%s@h\r\n\r\n" % (b"secret" * 99),
+        b"GET / HTTP/1.1\r\nHost: h?secret\r\n\r\n",
+        b"GET /a;jsessionid=secret/b;JSESSIONID=secret HTTP/1.1\r\nHost: h\r\n\r\n",
         b"GET /?%s HTTP/1.1\r\nHost: h\r\n\r\n" % (b"secret" * 999),
         b"GET /%s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\n\r\n" % ((b'"' * 5000,) * 3),
         b"%s / HTTP/1.1\r\nHost: h\r\n\r\n" % (b"G" * 5000),
@@ -179,6 +185,7 @@ async def test_the_master_of_an_earlier_version_is_replaced_without_failed_reque
         assert response.status_code == 200
     await syncing
     assert (new_master := harness.runs()) not in (0, old_master.pid)
+    assert os.readlink(f"/proc/{new_master}/fd/0") == os.devnull, "in a reload, HAProxy can write a stray byte there"
     assert start_ticks(old_master.pid)
     with closing(writer):
         writer.write(b"2")

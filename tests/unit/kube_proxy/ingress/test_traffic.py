@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from apiserver.proxy.ingress_traffic import merge_access_logs, merge_traffic
+from apiserver.proxy.ingress_traffic import merge_access_logs, merge_traffic, since
 from component_base.clock import SystemClock
 from component_base.rotated_file import MEGABYTE, RotatedFile, RotationPolicy
 from contracts.ingress_traffic import MAX_REPORT_BYTES, MINUTES, NodeQuery, NodeReport
@@ -88,8 +88,26 @@ def test_a_flood_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_only_printable_lines_of_requests_pass() -> None:
     kept = new_store().add(b"Proxy port-80 stopped\n" + log_line(SHOP, path="/\x1b[2J") + b"192.0.2.1 - - [\n", 0)
     assert kept == log_line(SHOP, path="/?[2J").decode()
+    assert new_store().add(log_line(SHOP) + b"c", 0) == log_line(SHOP).decode(), "it would begin the next address"
     with pytest.raises(msgspec.ValidationError):
         msgspec.json.decode(rb'{"lines": [[0, "from a hostile node\n"]]}', type=NodeReport)
+
+
+def test_a_rejected_request_keeps_its_path_if_its_host_is_valid() -> None:
+    """CrowdSec bans scanners for such paths."""
+    line = log_line("-", 400, path="/../../etc/passwd")
+    for host in (b"shop.example.com", b"192.0.2.1:80", b"[2001:db8::1]:80"):
+        expected = line.replace(b"shop.example.com", host)
+        assert new_store().add(expected, 0) == expected.decode()
+
+
+def test_a_node_that_has_missed_the_deletion_of_a_namespace_shows_its_successor_nothing() -> None:
+    store = new_store()
+    store.add(log_line(SHOP, path="/earlier-tenant"), 5990)
+    store.add(log_line(SHOP, path="/own"), 6010)
+    assert paths(since(read(store, namespace="shop"), 6000)) == ["/own"]
+    minutes = since(store.report(NodeQuery(resource="traffic", namespace="shop"), 6010), 6000).minutes
+    assert [minute.time for minute in minutes] == [6000]
 
 
 def test_the_statistics_of_nodes_add_up() -> None:

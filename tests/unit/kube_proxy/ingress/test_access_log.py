@@ -87,6 +87,15 @@ async def test_each_request_has_one_line_with_its_route(
     assert 'seconds_count{route_kind="HTTPRoute",route_namespace="b",route_name="shop"} 1\n' in metrics
 
 
+async def test_a_valid_configuration_has_no_alerts_that_would_hide_those_of_an_invalid_one(
+    harness: ProxyHarness,
+) -> None:
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    await harness.process.validate_config()
+    assert not harness.process.recent_alerts()
+
+
 async def test_a_client_can_neither_forge_a_line_nor_avoid_its_own(harness: ProxyHarness, log: AccessLog) -> None:
     harness.serve("web", "web")
     harness.publish(WEB)

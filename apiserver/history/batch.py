@@ -125,7 +125,10 @@ class Pending:
         self._counts = Counter[Tier | str]()
 
     def add(self, key: str, record: Record, now: float) -> None:
-        """Adds a record, or replaces the one with its key. Beyond the limits, adds a gap instead."""
+        """Adds a record, or replaces the one with its key. Beyond the limits, adds a gap instead.
+
+        An entry with a revision is never replaced: ReplicaSets may have been renumbered or deleted since.
+        """
         entry = bounded(record.entry)
         record = Record(record.tier, entry)
         entry_id = record_id(entry, key)
@@ -138,6 +141,8 @@ class Pending:
             record = Record(record.tier, entry)
             entry_id = record_id(entry, f"dropped/{now // 3600}")
         if earlier := self.records.get(entry_id):
+            if earlier.entry.revision:
+                return
             entry = replace(entry, start=earlier.entry.start)
         else:
             self._counts.update(record.limits.keys())

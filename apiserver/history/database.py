@@ -70,13 +70,12 @@ COMMIT;
 """
 #: The first diagnosis that has a log stays: after a restart, the same exit may be diagnosed again without one.
 _IS_UNDIAGNOSED = "SELECT 1 FROM entries WHERE id = :id AND NOT EXISTS (SELECT 1 FROM excerpts WHERE id = :id)"
+#: An entry with a revision is final, as in `Pending.add`.
 _UPSERT = """
 INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (id) DO UPDATE SET round = excluded.round, end_time = excluded.end_time, body = excluded.body
-WHERE body != excluded.body
+WHERE body != excluded.body AND NOT coalesce(json_extract(CAST(body AS TEXT), '$.revision'), 0)
 """
-#: A rollout is first described best: at a replay, the revision before it may have been renumbered or deleted.
-_INSERT_ONCE = "INSERT OR IGNORE INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 #: Limits each `group`. Within one, the `member` with the most entries loses its oldest.
 _TRIM = """
 DELETE FROM entries WHERE id IN (
@@ -206,8 +205,7 @@ def _insert(connection: sqlite3.Connection, batch: Batch) -> int:
         entry = record.entry
         source = record.tier, entry.namespaceUID, entry.category
         columns = entry.start, entry.end, entry.object, entry.workload or entry.object
-        statement = _INSERT_ONCE if entry.category == "operation" and entry.revision else _UPSERT
-        connection.execute(statement, (record_id, current, *source, *columns, msgspec.json.encode(entry)))
+        connection.execute(_UPSERT, (record_id, current, *source, *columns, msgspec.json.encode(entry)))
     for record_id, diagnosis in batch.diagnoses.items():
         if connection.execute(_IS_UNDIAGNOSED, {"id": record_id}).fetchone():
             row = record_id, diagnosis.cause, diagnosis.logNote

@@ -5,6 +5,7 @@ import time
 
 from playwright.sync_api import Page, expect
 
+from apimachinery import timestamps
 from contracts.ingress_traffic import api_path
 from skiff.node.addons import bootstrap_manifests
 from tests.browser.conftest import RBAC, Shop, log_in
@@ -26,10 +27,11 @@ def test_a_tenant_sees_its_own_requests_and_errors(page: Page, shop: Shop) -> No
     shop.create(INGRESSES, "web", spec={"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}})
     caught_up(shop.api)
     INGRESS_TRAFFIC.set_routes(["Ingress/shop/web", "Ingress/bank/web"])
-    for age in range(49, -1, -1):
-        lines = log_line("Ingress/shop/web", milliseconds=20 + age) * (20 + age % 10) + log_line("Ingress/bank/web")
-        lines += log_line("Ingress/shop/web", 503, 2000) * 4 * (10 <= age < 13)
-        INGRESS_TRAFFIC.add(lines + log_line("Ingress/shop/web", 404, path="/<b>"), time.time() - 60 * age)
+    created = timestamps.parse(shop.api.get("/api/v1/namespaces/shop").json()["metadata"]["creationTimestamp"])
+    INGRESS_TRAFFIC.add(log_line("Ingress/shop/web", 503, path="/of-a-deleted-namespace"), created - 60)
+    for when, requests in ((created, 1000), (time.time(), 273)):
+        lines = log_line("Ingress/shop/web") * requests + log_line("Ingress/shop/web", 503, 2000) * 6
+        INGRESS_TRAFFIC.add(lines + log_line("Ingress/bank/web") + log_line("Ingress/shop/web", 404, path="/<b>"), when)
     try:
         log_in(page, shop, "viewer", "#!/networking.k8s.io/ingresses/shop/web?tab=requests")
         expect(page.get_by_role("group", name="Requests per minute")).to_contain_text("1,287 in the last hour")

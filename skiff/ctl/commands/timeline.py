@@ -1,5 +1,6 @@
 """`timeline`: lists what has happened in the last week."""
 
+from collections import Counter
 from collections.abc import Iterator
 
 import click
@@ -57,14 +58,14 @@ def _row(entry: Entry, with_namespace: bool) -> list[str]:
         "ongoing" if entry.ongoing else end,
         *([entry.namespace or "-"] if with_namespace else []),
         entry.category,
-        _reason(entry),
+        _counted(entry.reason, entry.count),
         entry.object or "-",
         entry.message + (f" in revision {entry.revision}" if entry.container and entry.revision else ""),
     ]
 
 
-def _reason(entry: Entry) -> str:
-    return entry.reason + (f" (x{entry.count})" if entry.count > 1 else "")
+def _counted(reason: str, count: int) -> str:
+    return reason + (f" (x{count})" if count > 1 else "")
 
 
 def _details(entry: Entry) -> Iterator[str]:
@@ -75,5 +76,8 @@ def _details(entry: Entry) -> Iterator[str]:
         yield f"  log: {line}"
     if entry.logNote:
         yield f"  ({entry.logNote})"
-    if entry.related:
-        yield f"  related: {', '.join(map(_reason, entry.related))}"
+    counts = Counter[str]()
+    for related in entry.related:  # a problem may begin anew with each run of a slow crash loop
+        counts[related.reason] += related.count
+    if counts:
+        yield f"  related: {', '.join(_counted(reason, count) for reason, count in counts.items())}"

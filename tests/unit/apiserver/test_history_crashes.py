@@ -14,13 +14,14 @@ from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
 from apiserver.history import crashes, database, entries, queries, rows
-from apiserver.history.batch import Batch, Diagnosis, Record, Tier
+from apiserver.history.batch import Batch, Diagnosis, Pending, Record, Tier
 from apiserver.history.database import Database
 from apiserver.history.diagnose import diagnose
 from apiserver.history.sources import Sources
 from apiserver.history.tracker import Tracker
 from contracts.history import Entry
 from diagnostics.why.exit_snapshot import ExitSnapshot
+from skiff.ctl.commands import timeline
 from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.test_history import EVENT, EVERYTHING, NOW, tracked
 
@@ -45,6 +46,11 @@ def test_a_loop_that_is_slow_to_crash_is_one_row(run_seconds: int) -> None:
     exits = [replace(EXIT, start=time, end=time) for time in times]
     exits[-1] = replace(exits[-1], message="container app exited with code 9")
     assert [row.count for row in rows.to_rows(exits)] == [1, 39]
+
+
+def test_a_printed_row_names_each_related_reason_once() -> None:
+    (row,) = rows.to_rows([*LOOP, BACK_OFF, PROBLEM, replace(PROBLEM, start=NOW + 200, end=NOW + 300)])
+    assert list(timeline._details(row)) == ["  related: BackOff (x9), PodsNotReady (x2)"]
 
 
 @pytest.mark.parametrize(
@@ -231,6 +237,18 @@ def test_an_excerpt_survives_a_replay_and_goes_with_its_entry(tmp_path: Path) ->
         assert "private" not in repr(connection.execute("SELECT * FROM entries").fetchall())
         connection.execute("DELETE FROM entries")
         assert not connection.execute("SELECT * FROM excerpts").fetchall()
+
+
+def test_an_exit_keeps_its_revision_if_it_is_seen_again_without_its_replica_set(tmp_path: Path) -> None:
+    first, again = (Record(Tier.NEW_NAMESPACES, replace(EXIT, revision=number)) for number in (3, 0))
+    with closing(Database(tmp_path)) as saved:
+        for records in ((first, again), (again,)):
+            pending = Pending()
+            for record in records:
+                pending.add("key", record, NOW)
+            saved.write(pending.snapshot(), b"{}", NOW)
+            ((row,), _, _), _ = saved.read(Batch({}, []), partial(queries.read_entries, EVERYTHING))
+            assert row.revision == 3
 
 
 def test_deleted_excerpts_leave_no_trace_in_the_files(tmp_path: Path) -> None:

@@ -132,5 +132,7 @@ def main() -> None:
     written = rows["second disk: MB a day"][1]
     print(f"The history adds {percent:.1f}% of memory and writes {written:.1f} MB a day.")
     print(f"A week takes {size / 1e6:.0f} MB.")
+    if not written:
+        sys.exit("the history was not written in that time: measure for a multiple of three minutes")
     if percent > MAX_MEMORY_PERCENT or written > MAX_DAILY_MEGABYTES:
         sys.exit(f"the limits are {MAX_MEMORY_PERCENT}% and {MAX_DAILY_MEGABYTES} MB")

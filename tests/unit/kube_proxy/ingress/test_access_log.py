@@ -87,6 +87,15 @@ async def test_each_request_has_one_line_with_its_route(
     assert 'seconds_count{route_kind="HTTPRoute",route_namespace="b",route_name="shop"} 1\n' in metrics
 
 
+async def test_a_valid_configuration_has_no_alerts_that_would_hide_those_of_an_invalid_one(
+    harness: ProxyHarness,
+) -> None:
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    await harness.process.validate_config()
+    assert not harness.process.recent_alerts()
+
+
 async def test_a_client_can_neither_forge_a_line_nor_avoid_its_own(harness: ProxyHarness, log: AccessLog) -> None:
     harness.serve("web", "web")
     harness.publish(WEB)
@@ -98,6 +107,12 @@ async def test_a_client_can_neither_forge_a_line_nor_avoid_its_own(harness: Prox
         b'GET /"%0a\xc2\x9b HTTP/1.1\r\nHost: h\r\n\r\n',
         b"GET http://ann:secret@h/a?secret HTTP/1.1\r\nHost: h\r\n\r\n",
         b"GET http://h?secret/secret HTTP/1.1\r\nHost: h\r\n\r\n",
+        b"GET http://h?next=/secret HTTP/1.0\r\n\r\n",
+        b"GET http://ann:a/secret@h/ HTTP/1.0\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: ann:secret@h\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: ann:%s@h\r\n\r\n" % (b"secret" * 99),
+        b"GET / HTTP/1.1\r\nHost: h?secret\r\n\r\n",
+        b"GET /a;jsessionid=secret/b;JSESSIONID=secret HTTP/1.1\r\nHost: h\r\n\r\n",
         b"GET /?%s HTTP/1.1\r\nHost: h\r\n\r\n" % (b"secret" * 999),
         b"GET /%s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\n\r\n" % ((b'"' * 5000,) * 3),
         b"%s / HTTP/1.1\r\nHost: h\r\n\r\n" % (b"G" * 5000),
@@ -179,6 +194,7 @@ async def test_the_master_of_an_earlier_version_is_replaced_without_failed_reque
         assert response.status_code == 200
     await syncing
     assert (new_master := harness.runs()) not in (0, old_master.pid)
+    assert os.readlink(f"/proc/{new_master}/fd/0") == os.devnull, "in a reload, HAProxy can write a stray byte there"
     assert start_ticks(old_master.pid)
     with closing(writer):
         writer.write(b"2")

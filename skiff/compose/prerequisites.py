@@ -19,21 +19,25 @@ def load_checked(load: Callable[[], Project], target: Target, builds: bool) -> P
 
     `builds` says whether the command builds the images of the services that have a `build` section.
     """
-    for_cluster = []
-    if target.rootless and not namespaces.is_running(target.rootless):
-        for_cluster = rootless.find_problems()
     try:
-        project = load()
+        project = load()  # first, since a file that cannot run on any cluster makes the rest irrelevant
     except PrerequisiteError as error:
         # Without Compose, it is not known whether the project builds anything.
         for_builds = [
             Problem(f"Only for services with `build`: {description}", command)
             for description, command in (build_problems(target) if builds else ())
         ]
-        raise PrerequisiteError([*error.problems, *for_cluster, *for_builds]) from None
+        raise PrerequisiteError([*error.problems, *_cluster_problems(target), *for_builds]) from None
     builds = builds and any("build" in service for service in project.services.values())
-    prerequisites.require([*for_cluster, *(build_problems(target) if builds else ())])
+    prerequisites.require([*_cluster_problems(target), *(build_problems(target) if builds else ())])
     return project
+
+
+def _cluster_problems(target: Target) -> list[Problem]:
+    """Returns what is missing to start a rootless cluster, if one must be started. Raises CommandError."""
+    if target.rootless and not namespaces.is_running(target.rootless):
+        return rootless.find_problems()
+    return []
 
 
 def build_problems(target: Target) -> Iterator[Problem]:

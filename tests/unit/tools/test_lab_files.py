@@ -1,13 +1,18 @@
 """What the lab's Compose files and the node's Dockerfile must agree on. tests/lab runs them."""
 
+import os
 import re
+from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
 from skiff.compose import project
+from skiff.compose.prerequisites import load_checked
+from skiff.compose.target import Target
 from skiff.errors import CommandError
+from skiff.rootless.directory import NodeDirectory
 from tools.lab.installations import COMPOSE_FILES, MAX_WORKERS, ROOT, Installation, get_installation, host_octets
 
 FILES: dict[str, Any] = {name: yaml.safe_load(path.read_text()) for name, path in COMPOSE_FILES.items()}
@@ -46,11 +51,13 @@ def test_all_topologies_publish_the_same_ports_on_loopback(topology: str) -> Non
     assert all(port.startswith("127.0.0.1:") for port in ports)
 
 
-def test_skiff_compose_says_that_the_lab_is_for_docker(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_skiff_compose_says_that_the_lab_is_for_docker(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 0)  # as after `sudo`, with which no rootless cluster could start
+    target = Target(NodeDirectory(tmp_path / "none"))
     base = yaml.safe_load((ROOT / "deploy/lab/services.yaml").read_text())["services"]["base"]
     monkeypatch.setattr(project, "_config", lambda *_: ({"services": {"worker-1": base}}, []))
     with pytest.raises(CommandError, match=r"is for Docker.*`docker compose --profile=more up -d --wait`"):
-        project.load(project.Selection(profiles=["more"]))
+        load_checked(lambda: project.load(project.Selection(profiles=["more"])), target, builds=True)
 
 
 def test_the_build_context_has_all_packages() -> None:

@@ -140,6 +140,33 @@ def stop_and_start_a_worker(lab: Lab) -> None:
     show(lab, "docker compose logs worker-2 | grep 'kubelet: ' | tail -3", "kubelet: ")
 
 
+def check_documented_error(lab: Lab, message: str) -> None:
+    """Checks that `up` fails with a message that the page explains."""
+    result = lab.run("docker compose up -d --wait", check=False)
+    assert result.returncode
+    assert message in result.stderr
+    assert f"`{message}" in (ROOT / "docs/lab.md").read_text()
+
+
+def check_up_again(lab: Lab) -> None:
+    """A second `up` restarts no node, and one after `kill` resumes the cluster."""
+    start_times = "docker inspect --format '{{.State.StartedAt}}' $(docker compose ps -q) | sort"
+    before = lab.run(start_times).stdout
+    lab.up()
+    assert lab.run(start_times).stdout == before
+    lab.compose("kill")
+    lab.up()
+    assert lab.ready_nodes() == NODES
+    show(lab, "kubectl exec keeper -- cat /data/file", "^kept$")
+
+
+def check_that_an_old_ready_condition_does_not_count(lab: Lab) -> None:
+    script = "echo 2999-01-01T00:00:00Z > /var/lib/lab-start-time; lab is-ready"
+    result = lab.run(f"docker compose exec -T worker-1 sh -c '{script}'", check=False)
+    assert result.returncode
+    assert "has not reported since the container started" in result.stderr
+
+
 def test_default_lab(topology: Callable[..., Lab]) -> None:
     lab = topology("")
     lab.up()
@@ -152,6 +179,10 @@ def test_default_lab(topology: Callable[..., Lab]) -> None:
     write_file_on_worker(lab)
     follow_a_packet(lab)
     stop_and_start_a_worker(lab)
+    check_documented_error(topology("single", LAB_NET="10.91.1"), "Pool overlaps with other one on this address space")
+    check_documented_error(topology("single", LAB_NET="10.91.2"), "port is already allocated")
+    check_up_again(lab)
+    check_that_an_old_ready_condition_does_not_count(lab)
 
 
 def test_data_survive_down_another_topology_and_a_rebuild(topology: Callable[..., Lab]) -> None:
@@ -161,6 +192,9 @@ def test_data_survive_down_another_topology_and_a_rebuild(topology: Callable[...
     lab.compose("down", timeout=300)
 
     single = topology("single")
+    single.compose("up -d")
+    show(single, "docker compose logs control-plane", "certificates and keys")
+    single.compose("stop", timeout=300)  # during the first start
     start(single, {"control-plane"})
     check_access_from_the_host(single)
     assert "keeper" not in single.kubectl("get pvc")
@@ -227,6 +261,16 @@ def test_stacked_etcd_survives_down_and_up(topology: Callable[..., Lab]) -> None
     lab.up()
     assert lab.ready_nodes() == nodes
     lab.kubectl("get configmap kept")
+
+
+def test_the_build_context_has_no_credentials(clone: Lab) -> None:
+    files = ".env lab.kubeconfig .venv/file .git/config build/file"
+    clone.run(f"mkdir -p .venv .git build; touch {files}")
+    clone.run("docker build -t context -f - .", input="FROM skiff.local/toolbox\nCOPY . /context\n")
+    clone.run(f"rm {files}; rmdir .venv .git build")
+    copied = set(clone.run("docker run --rm context sh -c 'cd /context; find . -type f'").stdout.split())
+    assert "./skiff/version.py" in copied
+    assert not copied & {f"./{name}" for name in files.split()}
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ KUBELET_PATH = "/stats/counters"
 #: A command leaves an `Entry` as JSON in a file with this suffix in the history directory.
 SPOOL_SUFFIX = ".entry"
 MAX_MESSAGE_BYTES = 400
-#: Of a log excerpt. Each line is limited like a message.
+#: The length of a log excerpt. Each line is limited like a message.
 MAX_LOG_LINES = 6
 
 #: gap: something was not recorded. operation: a rollout, backup, restore, move or maintenance.
@@ -45,9 +45,9 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     #: The object, and the workload to which it belongs, each as KIND/NAME.
     object: str = ""
     workload: str = ""
-    #: Of a crash: the container's name.
+    #: The name of the container that has crashed.
     container: str = ""
-    #: Of a rollout, or of a crashed pod: the number that `kubectl rollout history` shows. 0 if there is none.
+    #: The revision of a rollout or of a crashed pod, as `kubectl rollout history` shows it. 0 if there is none.
     revision: int = 0
     #: The cause of a crash, if the pod's spec, status and Events show it. It quotes no log.
     diagnosis: str = ""

@@ -27,7 +27,7 @@ def public_cause(snapshot: ExitSnapshot) -> str:
         collected.results[GetQuery("Secret", namespace_of(pod), name)] = UnavailableError("it is not public", 403)
     events = ListQuery("Event", namespace_of(pod), f"involvedObject.uid={pod['metadata']['uid']}")
     collected.results[events] = list(filterfalse(may_quote_output, snapshot.events))
-    # With the terminationMessagePolicy FallbackToLogsOnError, the message is the end of the log.
+    # Depending on the terminationMessagePolicy, the message may be the end of the log.
     without_message = replace(snapshot, termination=snapshot.termination | {"message": ""})
     finding = pods.explain_failure(_container(without_message, collected))
     if finding.confidence == "symptom" and not finding.consequences:  # it only repeats the exit code

@@ -30,9 +30,9 @@ RENAMES = {
 }
 KERNEL, TEMPORARY, REGENERATED = "/proc or /sys", "a temporary directory", "written again after each boot"
 WRITES_IN_PLACE = {
-    "apiserver/dashboard/diagnostics/worker.py": KERNEL,
     "component_base/cgroup_freezer.py": KERNEL,
     "component_base/privileges.py": KERNEL,
+    "component_base/processes.py": KERNEL,
     "cri_shim/docker/oom_watch.py": KERNEL,
     "cri_shim/linux_syscalls.py": KERNEL,
     "kube_proxy/services/conntrack.py": KERNEL,

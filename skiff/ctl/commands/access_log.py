@@ -1,11 +1,10 @@
 """`access-log`: prints and follows the requests that Ingresses and Gateways have served on all nodes."""
 
-import asyncio
-
 import click
 import msgspec
 
 from apimachinery.errors import StatusError
+from component_base.polling import poll
 from contracts import ingress_traffic
 from contracts.ingress_traffic import MAX_LINES, AccessLog
 from skiff.ctl.options import command
@@ -36,7 +35,9 @@ async def access_log_command(
     if not log.entries and not follow and not log.warnings:
         click.echo("No recent requests." + ("" if everywhere else " -A adds those that match no route."), err=True)
     warned: list[str] = []
-    while True:
+    async for attempt in poll(session.clock, POLL_SECONDS):
+        if not attempt.is_first:
+            log = await _read(session, path, {"object": route, "after": log.position})
         for warning in log.warnings:
             if warning not in warned:
                 click.echo(f"Warning: {warning}", err=True)
@@ -45,8 +46,6 @@ async def access_log_command(
             click.echo(f"[{entry.node}] {entry.line}" if prefix else entry.line)
         if not follow:
             break
-        await asyncio.sleep(POLL_SECONDS)
-        log = await _read(session, path, {"object": route, "after": log.position})
     if log.warnings and not log.position:
         raise CommandError("no node has returned its access log")
 

@@ -358,7 +358,7 @@ def describe_hold(record: VolumeRecord, claim: str) -> str:
     if record.needs_repair:
         return describe_repair(claim)
     if record.hold == Hold.EMPTY:
-        return "its data have not been restored; run `skiff restore` again, or delete the PVC to do without them"
+        return "its data have not been restored; repeat the restore, or delete the PVC to do without them"
     return f"{record.message}; {how_to_choose(claim)}"
 
 

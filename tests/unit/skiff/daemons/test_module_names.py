@@ -25,9 +25,14 @@ STARTED = {
 def test_the_names_of_earlier_versions_run_their_programs(
     name: str, program: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run_module = runpy.run_module
+    # By path, since `run_module` cannot use the loader with which pytest rewrites the modules of its plugins.
+    spec = find_spec(name)
+    if spec and spec.submodule_search_locations:
+        spec = find_spec(f"{name}.__main__")
+    assert spec
+    assert spec.origin
     monkeypatch.setattr(runpy, "run_module", started := Mock())
-    run_module(name, run_name="__main__")
+    runpy.run_path(spec.origin, run_name="__main__")
     started.assert_called_once_with(program, run_name="__main__")
     assert find_spec(program)
 

@@ -4,7 +4,7 @@
 ID_KEY = "incarnation"
 #: In the same ConfigMap: present until RESUME_COMMAND. Meanwhile, nothing may compete with the original.
 SUSPENDED_KEY = "suspended"
-RESUME_COMMAND = "`skiff restore --resume`"
+RESUME_COMMAND = "`skiff restore activate`"
 SUSPENDED_NOTICE = (
     "notifications, scheduled backups, their retention, replication, "
     "ACME orders and load balancer announcements are suspended"

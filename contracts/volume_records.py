@@ -331,7 +331,7 @@ def how_to_restore(record: VolumeRecord, claim: str) -> str:
     """Returns the commands that bring back a volume which its node has lost."""
     if record.replica:  # it is usually newer than the last backup
         return how_to_choose(claim)
-    return f"`{shell_command('skiff restore', '--pvc', claim)}` restores it from a backup; or {how_to_choose(claim)}"
+    return f"`{shell_command('skiff restore pvc', claim)}` restores it from a backup; or {how_to_choose(claim)}"
 
 
 def describe_difference(node: str, files: str, kept_files: int) -> str:

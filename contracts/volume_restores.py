@@ -1,4 +1,4 @@
-"""The VolumeRestore: `skiff restore --pvc --snapshot` for clients that have only the API, such as the dashboard.
+"""The VolumeRestore: `skiff restore pvc --backup` for clients that have only the API, such as the dashboard.
 
 See docs/decisions/0070-restores-through-the-api.md.
 """

@@ -248,7 +248,8 @@ class WriteAheadLog:
         if is_first_frame and not data.startswith(records.MAGIC_BYTES):
             raise CorruptionError(
                 f"{segment.path}: not an etcd_raft WAL, perhaps one of etcd or `etcdutl snapshot restore`; restore "
-                "the snapshot with `skiff restore FILE`, or with `python -m etcd_raft restore FILE --data-dir=NEW`"
+                "the snapshot with `skiff restore cluster FILE`, "
+                "or with `python -m etcd_raft restore FILE --data-dir=NEW`"
             )
         rest = data.rstrip(b"\0") if data != bytes(len(data)) else b""  # to strip megabytes is slow
         later = records.find_frame_after(data, self._sequence) if rest else None

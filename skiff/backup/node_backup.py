@@ -272,7 +272,7 @@ class BackupRun:
         if path.is_symlink():
             self.problems.append(f"{path} is a symbolic link; use a bind mount to have it backed up")
         elif not path.is_dir():
-            command = shell_command("skiff restore --pvc", claim)
+            command = shell_command("skiff restore pvc", claim)
             self.problems.append(f"PVC {claim} has no directory {path}; mount its disk, or run `{command}`")
         return path.is_dir() and not path.is_symlink()
 

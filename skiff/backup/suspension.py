@@ -16,7 +16,7 @@ TIMEOUT_SECONDS = 20.0
 
 
 def is_suspended(config: ClusterSettings, layout: Layout) -> bool:
-    """Returns whether schedules and retention must wait for `skiff restore --resume`. Blocks; works on any node.
+    """Returns whether schedules and retention must wait for `skiff restore activate`. Blocks; works on any node.
 
     Raises CommandError if that is unknown. Without the API, only a control-plane node can know that its incarnation is
     the original or was resumed, so that it still saves a datastore that has lost its quorum.

@@ -46,7 +46,8 @@ def read(path: Path, scratch: Path) -> SourceData:
         raise CommandError(f"cannot read {path}: {reason}") from error
     raise CommandError(
         f"{path} is neither an etcd snapshot nor an SQLite database; pass the output of `etcdctl snapshot save` or "
-        "`k3s etcd-snapshot save`, or /var/lib/rancher/k3s/server/db/state.db. For a skiff backup, use `skiff restore`"
+        "`k3s etcd-snapshot save`, or /var/lib/rancher/k3s/server/db/state.db. "
+        "For a skiff backup, use `skiff restore cluster`"
     )
 
 

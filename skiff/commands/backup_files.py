@@ -21,7 +21,7 @@ from skiff.commands.repository_options import (
     PASSWORD_FILE,
     REPOSITORY,
     SCHEDULE,
-    SNAPSHOT,
+    backup_option,
     exit_if_incomplete,
     require_backups,
     warn,
@@ -38,7 +38,7 @@ _TYPE_LETTERS = {"file": "-", "dir": "d", "symlink": "l", "dev": "b", "chardev":
 
 
 def _source_options(command: Callable[..., None]) -> Callable[..., None]:
-    for option in (SCHEDULE, PASSWORD_FILE, REPOSITORY, STATE_DIR, SNAPSHOT):
+    for option in (SCHEDULE, PASSWORD_FILE, REPOSITORY, STATE_DIR, backup_option()):
         command = option(command)
     return command
 
@@ -58,15 +58,13 @@ class _Found:
     entry: SavedFile
 
 
-def _find(name: str, path: str, snapshot: str | None, state_dir: Path, **repository: Any) -> _Found:
-    if snapshot == "":  # an unset shell variable must not select the newest backup
-        fail("--snapshot: the ID is empty", 2)
+def _find(name: str, path: str, backup_id: str, state_dir: Path, **repository: Any) -> _Found:
     layout = Layout.of(state_dir)
     if name.startswith(("/", ".")):
         name = str(host_paths.parse(name, settings.require(layout).node_name))
     backups = require_backups(layout, **repository)
-    manifest, [volume] = saved_volumes.find(layout, backups, [name.rstrip("/")], snapshot or "", warn)
-    title, older = f"{volume.title} in backup {manifest.short_id}", "`skiff backup list` shows others for --snapshot"
+    manifest, [volume] = saved_volumes.find(layout, backups, [name.rstrip("/")], backup_id, warn)
+    title, older = f"{volume.title} in backup {manifest.short_id}", "`skiff backup list` shows others for --backup"
     restic = Restic(backups.access(manifest, volume.node), None, warn, may_rebuild_index=False)
     files = SavedFiles(restic, volume.name, manifests.saved_data(volume))
     entry = files.find(path)
@@ -74,7 +72,7 @@ def _find(name: str, path: str, snapshot: str | None, state_dir: Path, **reposit
     if excluded and (entry is None or entry.type == "dir"):
         fail(f"{title} excludes {describe_excluded(excluded)}; {older}")
     if entry is None:
-        command = shell_command("skiff backup files", name, f"--snapshot={manifest.short_id}", "--recursive")
+        command = shell_command("skiff backup files", name, f"--backup={manifest.short_id}", "--recursive")
         fail(f"{title} has no {path!r}; `{command}` lists its paths, and {older}")
     if inner := [other for other in volume.excluded if is_within(other, path) and entry.type == "dir"]:
         warn(f"warning: {title} excludes {describe_excluded(inner)}")

@@ -67,7 +67,7 @@ def _check_state_dir(context: click.Context, _option: click.Parameter, directory
     group = context.parent.command.name if context.parent else ""
     # These commands explain why they need root, and `skiff image` may not need it.
     if command not in ("up", "start", "join", "doctor", "import") and group != "image":
-        require_state_dir_access(directory, command)
+        require_state_dir_access(directory, f"restore {command}" if group == "restore" else command)
     oldest_version.check(Layout.of(directory))
     return directory
 
@@ -83,7 +83,7 @@ def require_state_dir_access(directory: Path, command: str) -> None:
 
         if nearest == directory.absolute() or not os.access(nearest, os.X_OK):
             fail(f"the cluster in {directory} belongs to root; run {preflight.sudo_command()}{compose_node_hint()}")
-        if command == "restore":
+        if command == "restore cluster":
             fail(f"creating {directory} needs root; run {preflight.sudo_command()}")
         fail(f"there is no cluster in {directory}; `skiff up` creates one{compose_node_hint()}")
 

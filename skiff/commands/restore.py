@@ -1,8 +1,10 @@
-"""`skiff restore`: restores a cluster, a node's volumes, or one namespace."""
+"""`skiff restore`: restores a cluster, a namespace, a PVC, a node's volumes or a host's directories."""
 
-from collections.abc import Sequence
-from contextlib import ExitStack
-from dataclasses import dataclass
+import difflib
+import os
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -11,20 +13,22 @@ import click
 from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from skiff.backup.schedule_status import backup_lock
-from skiff.commands import history_spool
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail, single_option
+from skiff.commands import history_spool, restore_old_forms
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
+from skiff.commands.groups import SectionedGroup
 from skiff.commands.repository_options import (
     PASSWORD_FILE,
     REPOSITORY,
     SCHEDULE,
-    SNAPSHOT,
     USE,
+    backup_option,
     exit_if_incomplete,
     named_repository,
     open_backups,
     require_backups,
 )
 from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import settings
 from skiff.node.config.settings import DEFAULT_STATE, Layout
@@ -37,12 +41,31 @@ from skiff.restore.files import host_directories
 from skiff.restore.pvc import claim_restore
 from skiff.restore.restore_context import RestoreOptions
 
-_NEEDS_REPOSITORY = (
-    "--snapshot, --use, --node, --volumes-only and --overwrite-volumes need --repository; a file has no volumes. "
-    "For a worker's volumes, run `skiff restore --volumes-only --node NAME` on a control-plane node"
+_NO_SCHEDULE = "this node has no backup schedule; pass --repository and --password-file"
+_NO_SCHEDULE_ON_WORKER = "this node is a worker; run `skiff restore volumes --node NAME` on a control-plane node"
+_BACKUP_FILE = click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True)
+_FILE = click.option(
+    "--file", type=_BACKUP_FILE, help="A file from `skiff backup create`. Its volumes can only come from the trash."
 )
-
-
+_OVERWRITE = click.option(
+    "--overwrite-volumes/--keep-volumes",
+    "overwrite",
+    default=None,
+    help="What to do with volumes that have data and are in the backup. Default: prompt.",
+)
+_SKIP_VOLUME = click.option(
+    "--skip-volume",
+    "skip_volumes",
+    multiple=True,
+    metavar="NAMESPACE/PVC",
+    help="Leave out the data of this volume. Repeatable.",
+)
+_TO = single_option("--to", "destination", default="", metavar="NODE", help="Restore the data onto this node.")
+_ACCEPT_LABELS = click.option(
+    "--accept-namespace-labels",
+    is_flag=True,
+    help="Restore even if the existing namespace has weaker Pod Security or lacks saved labels.",
+)
 TIMEOUT = click.option(
     "--timeout",
     default="5m",
@@ -86,181 +109,186 @@ def confirm_or_exit(question: str, flags: str) -> bool:
         fail(f"nothing was changed, since this needs confirmation; pass {flags}")
 
 
-def _check_flags(namespace: str | None, has_repository: bool, flags: dict[str, Any]) -> None:
-    if flags["snapshot"] == "":  # an unset shell variable must not select the newest backup
-        fail("--snapshot: the ID is empty", 2)
-    if flags["accept_namespace_labels"] and not namespace:
-        fail("--accept-namespace-labels needs --namespace", 2)
-    if flags["file"] and has_repository:
-        fail("pass either a file or --repository", 2)
-    if flags["node"] and namespace and not flags["volumes_only"]:
-        fail("--node does not go with --namespace or --pvc; --to chooses the node for their volumes", 2)
-    if (namespace or flags["volumes_only"]) and (flags["node_ip"] or flags["volumes_dir"] or flags["restore_keys"]):
-        fail("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
+class _RestoreGroup(SectionedGroup):
+    """Responds to a command line without a subcommand by printing its new form."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        if ctx.resilient_parsing or (args and args[0] in self.commands):
+            return super().parse_args(ctx, args)
+        if not set(args).isdisjoint(ctx.help_option_names):
+            return super().parse_args(ctx, ctx.help_option_names[:1])
+        if args and not args[0].startswith("-") and not os.path.lexists(args[0]):
+            suggestions = difflib.get_close_matches(args[0], self.commands, n=1)
+            hint = f"; did you mean {suggestions[0]}?" if suggestions else ""
+            raise click.UsageError(f"{args[0]!r} is neither a command nor a file{hint}", ctx)
+        flags = restore_old_forms.parse(args, ctx.parent)
+        state_dir = flags.get("--state-dir", [os.environ.get("SKIFF_STATE_DIR")])[-1]
+        layout = Layout.of(Path(state_dir or DEFAULT_STATE))
+        if not restore_old_forms.names_a_restore(flags) and not os.path.exists(layout.move_journal):
+            if args:
+                raise click.UsageError("name what to restore", ctx)
+            return super().parse_args(ctx, args)
+        try:
+            command = restore_old_forms.translate(flags, self.commands, _is_worker(layout))
+        except click.UsageError as error:
+            raise click.UsageError(error.message, ctx) from None
+        fail(f"nothing was changed, since `skiff restore` has subcommands now; run `{command}`", 2)
 
 
-def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
-    """Converts --pvc and --as in `flags` to fields of `RestoreOptions`, and returns the namespace."""
-    pvc, new_name = flags.pop("pvc"), flags["new_name"]
-    if pvc is not None and namespace:
-        fail("pass either --namespace or --pvc", 2)
-    needs_objects = pvc is not None or new_name is not None or flags["destination"]
-    if needs_objects and (flags["volumes_only"] or not (namespace or pvc)):
-        fail("--as and --to need --namespace or --pvc, and none of them goes with --volumes-only", 2)
-    for flag, value in (("--pvc", pvc), ("--as", new_name)):
-        first, slash, second = (value or "").partition("/")
-        if value is not None and (dns1123_label(first) or (dns1123_subdomain(second) if pvc else slash)):
-            fail(f"{flag}: {value!r} is not a valid {'NAMESPACE/PVC' if pvc else 'namespace'}", 2)
-    flags["new_name"] = "" if new_name in (None, pvc or namespace) else new_name
-    if flags["include"] and (not namespace or flags["volumes_only"]):
-        fail("--include needs --namespace", 2)
-    if pvc:
-        namespace, _, flags["claim"] = pvc.partition("/")
-    return namespace
+def _is_worker(layout: Layout) -> bool:
+    with suppress(CommandError, OSError):
+        return settings.require(layout).role == "worker"
+    return False
 
 
-@click.command()
-@click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True), required=False)
-@STATE_DIR
-@REPOSITORY
-@PASSWORD_FILE
-@SCHEDULE
-@SNAPSHOT
-@USE
-@single_option(
-    "--node",
-    default="",
-    metavar="NAME",
-    help="The control-plane node that a new host replaces. With --volumes-only: the node whose volumes are restored.",
+@click.group(
+    cls=_RestoreGroup,
+    sections={
+        "Into the running cluster": ("namespace", "pvc", "directory"),
+        "After the loss of a datastore or a node": ("cluster", "volumes", "activate"),
+        "After an interruption": ("continue",),
+    },
 )
-@single_option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
-@single_option("--pvc", metavar="NAMESPACE/PVC", help="Restore only this PVC into the running cluster.")
-@click.option(
-    "--host-path",
-    "paths",
-    multiple=True,
-    metavar="[NODE:]DIRECTORY",
-    help="Restore only this directory of a host, and keep the files that it has. Repeatable.",
-)
-@click.option("--accept-other-disk", is_flag=True, help="With --host-path: this host lacks the disk that it was on.")
-@click.option("--as", "new_name", metavar="NAME", help="Restore the namespace, NAMESPACE/PVC or directory as this one.")
-@click.option(
-    "--include",
-    multiple=True,
-    metavar="RESOURCE[/NAME]",
-    help="With --namespace: also create these objects, which a restore without it lists as left out. Repeatable.",
-)
-@click.option("--to", "destination", default="", metavar="NODE", help="Restore their volumes onto this node.")
-@click.option(
-    "--accept-namespace-labels",
-    is_flag=True,
-    help="With --namespace: restore even if the existing namespace has weaker Pod Security or lacks saved labels.",
-)
-@click.option("--volumes-only", is_flag=True, help="Restore only this node's volumes and images. Implied on workers.")
-@click.option(
-    "--overwrite-volumes/--keep-volumes",
-    "overwrite",
-    default=None,
-    help="What to do with volumes that have data and are in the backup. Default: prompt.",
-)
-@click.option(
-    "--skip-volume",
-    "skip_volumes",
-    multiple=True,
-    metavar="NAMESPACE/PVC",
-    help="Leave out the data of this volume. Can be repeated.",
-)
-@click.option("--restore-keys", is_flag=True, help="Use the backup's CAs and keys even if this node still has its own.")
+def restore() -> None:
+    """Restore the cluster, a namespace, a PVC, a node's volumes or a host's directory from a backup.
+
+    Existing data are only overwritten after confirmation. If a restore is interrupted, run it again. Exit code 3 means
+    that a part could not be restored. `skiff backup extract` gets single files, and `skiff rollback` takes an
+    application back whose objects still exist.
+    """
+
+
+def _source_options(command: Callable[..., None]) -> Callable[..., None]:
+    for option in (STATE_DIR, SCHEDULE, PASSWORD_FILE, REPOSITORY, backup_option()):
+        command = option(command)
+    return command
+
+
+def _check_namespace(_context: click.Context, _parameter: click.Parameter, name: str | None) -> str | None:
+    if name is not None and dns1123_label(name):
+        raise click.BadParameter(f"{name!r} is not a valid namespace")
+    return name
+
+
+def _check_claim(_context: click.Context, _parameter: click.Parameter, key: str | None) -> str | None:
+    namespace, _, name = (key or "").partition("/")
+    if key is not None and (dns1123_label(namespace) or dns1123_subdomain(name)):
+        raise click.BadParameter(f"{key!r} is not a valid NAMESPACE/PVC")
+    return key
+
+
+@restore.command("cluster", short_help="Replace the datastore, in place or on a new host.")
+@click.argument("file", type=_BACKUP_FILE, required=False)
+@single_option("--node", default="", metavar="NAME", help="The control-plane node that a new host replaces.")
 @click.option("--node-ip", default="", help="IP address of this node. Default: the previous one, if still assigned.")
+@click.option("--restore-keys", is_flag=True, help="Use the backup's CAs and keys even if this node still has its own.")
 @click.option(
     "--volumes-dir",
     type=click.Path(path_type=Path, file_okay=False, resolve_path=True),
     help="Directory for `standard` volumes on a new host. Default: as in the backup.",
 )
-@click.option(
-    "--resume",
-    is_flag=True,
-    help="After a restore on a new host, once the original is gone: resume backups, ACME and load balancers.",
-)
-@TIMEOUT
-@click.option("--yes", "-y", is_flag=True, help="Replace the datastore or --host-path without a prompt, but no PVC.")
-def restore(
-    state_dir: Path,
-    repository: str,
-    password_file: Path | None,
-    schedule_name: str,
-    namespace: str | None,
-    overwrite: bool | None,
-    yes: bool,
-    resume: bool,
-    timeout: float,
-    **flags: Any,
-) -> None:
-    """Restore from FILE or a repository, in place or on a new host; then run `skiff up`.
+@_OVERWRITE
+@_SKIP_VOLUME
+@USE
+@click.option("--yes", "-y", is_flag=True, help="Replace the datastore without a prompt. This overwrites no volume.")
+@_source_options
+def restore_cluster(**flags: Any) -> None:
+    """Restore the datastore and this node's volumes from FILE or a repository; then run `skiff up`.
 
-    FILE is from `skiff backup create`, or from `etcdctl snapshot save` on this cluster.
-    The current datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
-    command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
-    With --snapshot, --namespace, --pvc or --volumes-only, the repositories default to those of the schedules.
-    In a copy from --as, whatever could act on the original is stopped or left out, and listed.
-    On a new host, the cluster leaves the original's nodes alone until `skiff join --server` on each adopts it.
+    FILE is from `skiff backup create`, or from `etcdctl snapshot save` on this cluster. With --backup, the repositories
+    default to those of the schedules. The current datastore is moved aside, not deleted. With several control-plane
+    nodes, run `skiff down` on the others first. On a new host, the cluster leaves the original's nodes alone until
+    `skiff join --server` on each adopts it.
     """
-    layout = Layout.of(state_dir)
-    report = ProgressPrinter(SystemClock()).report
-    if resume:
-        if repository or schedule_name or namespace is not None or any(flags.values()):
-            fail("--resume takes no backup; run it after the restore and `skiff up`", 2)
-        require_control_plane(state_dir)
-        report("resumed" if call_api(layout, cluster_identity.resume) else "nothing is suspended")
-        return
-    paths, accept_other_disk = flags.pop("paths"), flags.pop("accept_other_disk")
-    if paths or accept_other_disk:
-        target = _host_path_options(
-            paths, accept_other_disk, flags | {"namespace": namespace, "overwrite": overwrite is not None}
-        )
-        _restore_host_paths(
-            layout, require_backups(layout, repository, password_file, schedule_name), paths, target, yes
-        )
-        return
-    if namespace == "":  # an unset shell variable must not restore the whole cluster
-        fail("--namespace: the name is empty", 2)
-    namespace = _parse_names(namespace, flags)
-    _check_flags(namespace, bool(repository or schedule_name), flags)
-    flags["snapshot"] = flags["snapshot"] or ""
-    try:
-        access, backups = named_repository(repository, password_file, schedule_name), None
-        if not flags["file"] and (access or schedule_name or namespace or flags["snapshot"] or flags["volumes_only"]):
-            backups = open_backups(layout, access, schedule_name, report)
-            access = next((found.access() for found in backups.repositories.values()), None)
-        if access is None and (
-            overwrite or any(flags[name] for name in ("snapshot", "volumes_only", "copies", "node"))
-        ):
-            fail(_NEEDS_REPOSITORY, 2)
-        options = RestoreOptions(
-            repository=access, namespace=namespace or "", overwrite=overwrite, timeout=timeout, **flags
-        )
-        _run(layout, options, backups, RestorePrompts(yes, overwrite), report)
-    except OSError as error:
-        fail(f"cannot restore to {layout.state}: {error}")
+    if not any(flags[name] for name in ("file", "repository", "schedule_name", "backup_id")):
+        fail("pass a backup file or --repository; `skiff backup list --files` shows the scheduled files", 2)
+    _restore(**flags)
 
 
-def _host_path_options(
-    paths: Sequence[str], accept_other_disk: bool, flags: dict[str, Any]
-) -> host_directories.Options:
-    if not paths:
-        fail("--accept-other-disk needs --host-path", 2)
-    snapshot, target, node = (flags.pop(name) for name in ("snapshot", "new_name", "destination"))
-    if any(flags.values()):
-        fail("--host-path restores only directories; it goes with --snapshot, --as, --to and --accept-other-disk", 2)
-    if "" in (snapshot, target):
-        fail("the value of --snapshot or --as is empty", 2)
-    return host_directories.Options(snapshot or "", target or "", node, accept_other_disk)
+@restore.command("namespace", short_help="Create a namespace's missing objects, and restore its volumes.")
+@click.argument("namespace", callback=_check_namespace)
+@click.option("--as", "new_name", metavar="NAMESPACE", callback=_check_namespace, help="Restore a copy with this name.")
+@_TO
+@click.option(
+    "--include",
+    multiple=True,
+    metavar="RESOURCE[/NAME]",
+    help="Also create these objects, which a restore without it lists as left out. Repeatable.",
+)
+@_ACCEPT_LABELS
+@_OVERWRITE
+@_SKIP_VOLUME
+@USE
+@TIMEOUT
+@_FILE
+@_source_options
+def restore_namespace(namespace: str, new_name: str | None, **flags: Any) -> None:
+    """Restore NAMESPACE with its volumes into the running cluster. Objects that exist are not changed.
+
+    Run this on a control-plane node. The repositories default to those of the schedules. In a copy from --as, whatever
+    could act on the original is stopped or left out, and listed.
+    """
+    _restore(namespace=namespace, new_name="" if new_name in (None, namespace) else new_name, **flags)
 
 
-def _restore_host_paths(
-    layout: Layout, backups: Backups, paths: Sequence[str], options: host_directories.Options, yes: bool
-) -> None:
-    report = ProgressPrinter(SystemClock()).report
+@restore.command("pvc", short_help="Restore one PVC, in place or as a new one.")
+@click.argument("pvc", metavar="NAMESPACE/PVC", callback=_check_claim)
+@click.option("--as", "new_name", metavar="NAMESPACE/PVC", callback=_check_claim, help="Restore it as this new PVC.")
+@_TO
+@_ACCEPT_LABELS
+@_OVERWRITE
+@USE
+@TIMEOUT
+@_FILE
+@_source_options
+def restore_pvc(pvc: str, new_name: str | None, **flags: Any) -> None:
+    """Restore one PVC into the running cluster, whichever node has its volume. Its pods are restarted.
+
+    Run this on a control-plane node. The repositories default to those of the schedules. A deleted PVC is created
+    again, and overwritten data go to the trash.
+    """
+    namespace, _, claim = pvc.partition("/")
+    _restore(namespace=namespace, claim=claim, new_name="" if new_name in (None, pvc) else new_name, **flags)
+
+
+@restore.command("volumes", short_help="Restore the volumes and images of one node.")
+@single_option("--node", default="", metavar="NAME", help="The node whose volumes are restored. Default: this one.")
+@single_option("--namespace", "-n", metavar="NAMESPACE", help="Restore only the volumes of this namespace.")
+@_OVERWRITE
+@_SKIP_VOLUME
+@USE
+@_source_options
+def restore_volumes(namespace: str | None, **flags: Any) -> None:
+    """Restore a node's volumes and local images, as after the loss of its disk. No API object is restored.
+
+    For a worker, run this on a control-plane node with --node. For a control-plane node, run it there; that needs no
+    API, and stops the node if it overwrites volumes. The repositories default to those of the schedules.
+    """
+    if namespace is not None and dns1123_label(namespace):
+        fail(f"--namespace: {namespace!r} is not a valid namespace", 2)
+    _restore(namespace=namespace or "", volumes_only=True, **flags)
+
+
+@restore.command("directory", short_help="Restore directories of a host, and keep the files that they have.")
+@click.argument("paths", metavar="[NODE:]DIRECTORY...", nargs=-1, required=True)
+@single_option("--as", "target", metavar="[NODE:]DIRECTORY", help="Restore the directory as this one.")
+@_TO
+@click.option("--accept-other-disk", is_flag=True, help="Restore although this host lacks the disk that it was on.")
+@YES
+@_source_options
+def restore_directory(paths: Sequence[str], target: str | None, state_dir: Path, yes: bool, **flags: Any) -> None:
+    """Restore directories of one host, such as those of hostPath volumes. Their present files are moved aside.
+
+    No pod may be using them. For this host's directories, the node need not be running. The repositories default to
+    those of the schedules.
+    """
+    if target == "":
+        fail("--as: the directory is empty", 2)
+    layout, report = Layout.of(state_dir), ProgressPrinter(SystemClock()).report
+    backups = require_backups(layout, flags["repository"], flags["password_file"], flags["schedule_name"])
+    options = host_directories.Options(
+        flags["backup_id"], target or "", flags["destination"], flags["accept_other_disk"]
+    )
     try:
         planned = host_directories.DirectoryRestore.plan(layout, backups, paths, options, report)
         click.echo(planned.describe())
@@ -271,6 +299,54 @@ def _restore_host_paths(
         exit_if_incomplete("restore", problems)
     except OSError as error:
         fail(f"cannot restore {', '.join(paths)}: {error}; fix this, and run the command again")
+
+
+@restore.command(short_help="Let a cluster on a new host take the place of its original.")
+@STATE_DIR
+def activate(state_dir: Path) -> None:
+    """Resume backups, notifications, replication, ACME and load balancers after a restore on a new host.
+
+    They are suspended, since that might have been a rehearsal. Run this after `skiff up`, once the original is gone.
+    """
+    layout, _ = require_control_plane(state_dir)
+    report = ProgressPrinter(SystemClock()).report
+    report("resumed" if call_api(layout, cluster_identity.resume) else "nothing is suspended")
+
+
+@restore.command("continue", short_help="Finish moving the files of an interrupted restore into place.")
+@STATE_DIR
+def continue_restore(state_dir: Path) -> None:
+    """Finish a restore that was interrupted while it moved files into place. This needs no backup.
+
+    Until then, the node does not start. After an interruption at any other time, repeat the original command.
+    """
+    layout, report = Layout.of(state_dir), ProgressPrinter(SystemClock()).report
+    try:
+        _run(layout, RestoreOptions(), None, RestorePrompts(yes=False, overwrite=None), report)
+    except OSError as error:
+        fail(f"cannot restore to {layout.state}: {error}")
+
+
+def _restore(
+    state_dir: Path, repository: str, password_file: Path | None, schedule_name: str, yes: bool = False, **fields: Any
+) -> None:
+    """Opens the backups and runs the phases. `fields` are those of `RestoreOptions`."""
+    layout, options = Layout.of(state_dir), RestoreOptions(**fields)
+    report = ProgressPrinter(SystemClock()).report
+    if options.file and (repository or schedule_name):
+        fail("pass either a file or --repository", 2)
+    if options.file and (options.overwrite or options.backup_id or options.copies or options.node):
+        fail("--backup, --use, --node and --overwrite-volumes need --repository; a file has no volumes", 2)
+    try:
+        access, backups = named_repository(repository, password_file, schedule_name), None
+        if not options.file:
+            backups = open_backups(layout, access, schedule_name, report)
+            if not backups.repositories:
+                fail(_NO_SCHEDULE_ON_WORKER if _is_worker(layout) else _NO_SCHEDULE, 2)
+            options = replace(options, repository=next(iter(backups.repositories.values())).access())
+        _run(layout, options, backups, RestorePrompts(yes, options.overwrite), report)
+    except OSError as error:
+        fail(f"cannot restore to {layout.state}: {error}")
 
 
 def _describe(options: RestoreOptions) -> str:

@@ -16,7 +16,14 @@ from contracts.backup_manifests import Manifest
 from skiff.backup import host_paths
 from skiff.commands import history_spool
 from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
-from skiff.commands.repository_options import PASSWORD_FILE, REPOSITORY, SCHEDULE, exit_if_incomplete, require_backups
+from skiff.commands.repository_options import (
+    PASSWORD_FILE,
+    REPOSITORY,
+    SCHEDULE,
+    backup_option,
+    exit_if_incomplete,
+    require_backups,
+)
 from skiff.commands.restore import TIMEOUT, RestorePrompts, confirm_or_exit
 from skiff.commands.token import require_control_plane
 from skiff.errors import CommandError
@@ -34,7 +41,7 @@ MAX_SUGGESTED = 5
 
 @click.command()
 @single_option("--namespace", "-n", required=True, help="The application's namespace.")
-@single_option("--snapshot", metavar="ID", help="The backup to go back to. Without it, the last ones are listed.")
+@backup_option("The backup to go back to. Without it, the last ones are listed.")
 @click.option(
     "--skip-volume",
     "skip_volumes",
@@ -59,7 +66,7 @@ MAX_SUGGESTED = 5
 @REPOSITORY
 @PASSWORD_FILE
 @SCHEDULE
-def rollback(namespace: str, snapshot: str | None, state_dir: Path, paths: Sequence[str], **flags: Any) -> None:
+def rollback(namespace: str, backup_id: str, state_dir: Path, paths: Sequence[str], **flags: Any) -> None:
     """Take a namespace's objects, Helm's records and its volumes back together, as after a failed upgrade.
 
     Run this on a control-plane node. It prints its plan, stops the namespace's pods, and saves the present state as a
@@ -70,17 +77,17 @@ def rollback(namespace: str, snapshot: str | None, state_dir: Path, paths: Seque
     if dns1123_label(namespace):
         fail(f"--namespace: {namespace!r} is not a valid namespace", 2)
     if namespace == "kube-system":
-        fail("kube-system has the cluster's own state; `skiff restore` takes the whole cluster back", 2)
+        fail("kube-system has the cluster's own state; `skiff restore cluster` takes the whole cluster back", 2)
     layout, config = require_control_plane(state_dir)
     report = ProgressPrinter(SystemClock()).report
     with ExitStack() as locks:
         if not locks.enter_context(file_lock(layout.locks / f"rollback-{namespace}.lock", wait=False)):
             fail(f"another rollback of namespace {namespace} is running")
         backups = require_backups(layout, flags["repository"], flags["password_file"], flags["schedule_name"])
-        manifest = _find_backup(layout, backups, snapshot, namespace)
+        manifest = _find_backup(layout, backups, backup_id, namespace)
         options = RestoreOptions(
             repository=backups.repositories[manifest.repository].access() if flags["repository"] else None,
-            snapshot=manifest.id,
+            backup_id=manifest.id,
             namespace=namespace,
             skip_volumes=[f"{config.node_name}:{n}" if n.startswith("/") else n for n in flags["skip_volumes"]],
             include=flags["include"],
@@ -95,18 +102,18 @@ def rollback(namespace: str, snapshot: str | None, state_dir: Path, paths: Seque
         _plan_and_run(request, flags["dry_run"], flags["yes"])
 
 
-def _find_backup(layout: Layout, backups: Backups, snapshot: str | None, namespace: str) -> Manifest:
+def _find_backup(layout: Layout, backups: Backups, backup_id: str, namespace: str) -> Manifest:
     """There is no default, since the newest backup may already have the failed upgrade."""
-    if not snapshot:
+    if not backup_id:
         own = [b for b in backups.list() if b.clusterId == cluster_id_of(layout) and b.namespace in ("", namespace)]
         lines = [
-            f"--snapshot {b.short_id}  {timestamps.format(b.time)}{'  (before a rollback)' * bool(b.namespace)}"
+            f"--backup {b.short_id}  {timestamps.format(b.time)}{'  (before a rollback)' * bool(b.namespace)}"
             for b in own[-MAX_SUGGESTED:]
         ]
         fail("\n  ".join(["pass the last backup from before the change; `skiff backup list` shows all", *lines]), 2)
-    manifest = backups.find(snapshot)
+    manifest = backups.find(backup_id)
     if manifest.clusterId != cluster_id_of(layout):
-        fail(f"backup {manifest.short_id} belongs to another cluster; use `skiff restore --namespace` for that")
+        fail(f"backup {manifest.short_id} belongs to another cluster; use `skiff restore namespace` for that")
     if manifest.namespace not in ("", namespace) or not manifest.datastore_nodes:
         fail(f"backup {manifest.short_id} does not have namespace {namespace}; see `skiff backup list`")
     return manifest

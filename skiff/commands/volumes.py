@@ -216,7 +216,7 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
             await client.create("/api/v1/namespaces", restrictions.placeholder_namespace(namespace))
             click.echo(
                 f"Namespace {namespace} was created with {restrictions.ENFORCE}=restricted. "
-                f"`{shell_command('skiff restore', '--namespace', namespace)}` brings back its own labels; "
+                f"`{shell_command('skiff restore namespace', namespace)}` brings back its own labels; "
                 "otherwise set them with `kubectl label --overwrite`."
             )
         for collection, body in objects.items():

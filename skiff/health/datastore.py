@@ -114,7 +114,7 @@ def _evaluate_alarms(statuses: Sequence[rpc_pb2.StatusResponse]) -> Iterator[Fin
     elif used > QUOTA_WARNING_FRACTION:
         yield Finding("etcd size", False, f"{used:.0%} of the quota", hint, fatal=False, reason="EtcdNearlyFull")
     if "CORRUPT" in errors:
-        hint = "see `skiff logs etcd`; replace the damaged member, or run `skiff restore`"
+        hint = "see `skiff logs etcd`; replace the damaged member, or run `skiff restore cluster`"
         yield Finding(
             "etcd alarm", False, "CORRUPT: a member's data differ from the others'", hint, reason="EtcdCorrupt"
         )

@@ -77,7 +77,7 @@ def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Findi
         owner = ObjectReference(PVC, claim.name, claim.namespace) if claim.name else None
         subject = f"sized volumes in {claim.namespace or 'no namespace'}"
         if name in contents.missing:
-            command = shell_command("skiff restore", "--pvc", claim, "--repository", "...")
+            command = shell_command("skiff restore pvc", claim, "--repository", "...")
             hint = f"restore it with `{command}`"
             yield Finding(
                 subject,

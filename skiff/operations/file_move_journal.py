@@ -26,7 +26,7 @@ Move = tuple[Path, Path]
 
 
 class FileMoveJournal(msgspec.Struct):
-    #: The command that resumes it, such as "skiff restore".
+    #: The command that resumes it, such as "skiff restore continue".
     command: str
     #: Identifies the command's input, so that a repeated command recognizes its own work.
     subject: str
@@ -59,7 +59,7 @@ def check_finished(layout: Layout) -> None:
                 f"an import to {layout.state} was interrupted; run `skiff import FILE` again, or {DELETE_HINT} first"
             )
         raise CommandError(
-            f"a restore to {layout.state} was interrupted; run `skiff restore` with the same backup again"
+            f"a restore to {layout.state} was interrupted; run `skiff restore cluster` with the same backup again"
         )
 
 

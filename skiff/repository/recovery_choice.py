@@ -385,7 +385,7 @@ def rollbacks_since(backups: Sequence[Manifest], backup: Manifest) -> list[str]:
     return sorted({saved.namespace for saved in later if saved.namespace})
 
 
-def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --snapshot") -> Manifest:
+def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --backup") -> Manifest:
     """Returns the backup whose datastore a restore takes by default. Raises CommandError if the owner has to choose."""
     hint = f"{advice}; `skiff backup list` shows them"
     ordered = sorted((b for b in backups if not b.namespace), key=lambda backup: (backup.sequence, backup.time))

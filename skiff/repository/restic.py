@@ -369,11 +369,11 @@ class Restic:
             if failed and not os.path.lexists(target / name):
                 raise ResticError(f"{name} in snapshot {snapshot[:8]} is unreadable: {_error_message(result)}")
             if (target / name).is_symlink():  # skiff stores none, and a pod would get the host's files as its volume
-                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a symbolic link; choose another --snapshot")
+                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a symbolic link; choose another --backup")
             if not (target / name).exists():
-                raise ResticError(f"snapshot {snapshot[:8]} of {self.access} lacks {name}; choose another --snapshot")
+                raise ResticError(f"snapshot {snapshot[:8]} of {self.access} lacks {name}; choose another --backup")
             if not ((target / name).is_dir() or (target / name).is_file()):  # a device would stand for a host's disk
-                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a special file; choose another --snapshot")
+                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a special file; choose another --backup")
         return failed
 
     def _files_lacking_data(self, snapshot: str) -> list[str]:

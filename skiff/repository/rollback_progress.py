@@ -73,6 +73,6 @@ def describe_mismatch(stored: Sequence[SavedObject]) -> str:
         if (progress := progress_in(stored)) and progress.saved and not progress.has_started:
             return (
                 "this backup was taken in the middle of a rollback, so its objects may not match its data; "
-                f"that rollback went to `{shell_command('--snapshot', progress.target)}`"
+                f"that rollback went to `{shell_command('--backup', progress.target)}`"
             )
     return ""

@@ -26,7 +26,7 @@ def find(
     found = [manifest for manifest in backups.list() if not manifest.namespace]
     found = [manifest for manifest in found if manifest.clusterId == node_state.load(layout).cluster_id] or found
     if len({manifest.clusterId for manifest in found}) > 1:
-        raise CommandError("the repository has backups of several clusters; pass --snapshot from `skiff backup list`")
+        raise CommandError("the repository has backups of several clusters; pass --backup from `skiff backup list`")
     entries = [_entry(found, name, "the backups have") for name in names]
     claims = {entry.name: entry.claim if entry.claim in names else "" for entry in entries}
     candidates = backups.candidates(found[-1].clusterId, claims)
@@ -36,7 +36,7 @@ def find(
         )
         _check_not_shrunk(choice.chosen, candidates)
     except DoubtfulChoiceError as error:
-        raise CommandError(f"{join(names)}: {error.explain(lambda name: shell_command('--snapshot', name))}") from error
+        raise CommandError(f"{join(names)}: {error.explain(lambda name: shell_command('--backup', name))}") from error
     except recovery_choice.NoCopyError as error:
         raise CommandError(f"no backup has all of {join(names)}; restore them one by one") from error
     report(f"{join(names)}: {choice}")

@@ -75,7 +75,7 @@ def check_owner(password: str, role: str, node: str) -> None:
     if role == "worker" and owner != node:
         raise CommandError(
             "a worker must not have the main password, which opens the cluster's keys. Delete it from this host. "
-            f"To restore its volumes, run `{shell_command('skiff restore --volumes-only --node', node)}` "
+            f"To restore its volumes, run `{shell_command('skiff restore volumes --node', node)}` "
             "on a control-plane node"
         )
     if role != "worker" and owner:

@@ -1,4 +1,4 @@
-"""The phases of `skiff restore --namespace` and `--pvc` that concern API objects; see `restore_phases`."""
+"""The phases of `skiff restore namespace` and `pvc` that concern API objects; see `restore_phases`."""
 
 import hashlib
 from functools import partial
@@ -64,8 +64,8 @@ def read_objects(context: RestoreContext) -> None:
 
 def _check_rollback(context: RestoreContext) -> None:
     if mismatch := rollback_progress.describe_mismatch(context.stored_objects):
-        if context.manifest and not context.options.snapshot:
-            own = shell_command("--snapshot", context.manifest.short_id)
+        if context.manifest and not context.options.backup_id:
+            own = shell_command("--backup", context.manifest.short_id)
             raise CommandError(f"nothing was restored: {mismatch}. Pass that, or `{own}` to restore this one anyway")
         context.report(f"warning: {mismatch}")
 
@@ -82,7 +82,7 @@ def _check_other_storage(context: RestoreContext) -> None:
         if emptied := restore_source.describe_emptied(context, entry):
             raise CommandError(f"nothing was restored, since {emptied}")
         if entry.empty or context.has_host_files(context, entry):
-            context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
+            context.report(f"{entry.label} keeps its present files; `skiff restore directory` restores it")
         else:
             missing.append(entry)
     if missing:
@@ -111,7 +111,7 @@ async def _compare_with_cluster(context: RestoreContext, client: RestClient) -> 
         await _add_cluster_objects(context, client)
         context.awaited = context.objects
     if await namespace_restore.report_differences(context.objects, context.report, client) and context.manifest:
-        command = shell_command("skiff rollback -n", options.namespace, f"--snapshot={context.manifest.short_id}")
+        command = shell_command("skiff rollback -n", options.namespace, f"--backup={context.manifest.short_id}")
         context.report(f"a newer version would run on the restored data; `{command}` takes the objects back, too")
 
 
@@ -144,7 +144,7 @@ async def _add_cluster_objects(context: RestoreContext, client: RestClient) -> N
 
 
 async def _select_targets(context: RestoreContext, client: RestClient) -> None:
-    """Applies --pvc and --as, and sets aside the volumes that involve another node or name."""
+    """Selects the one PVC, applies --as, and sets aside the volumes that involve another node or name."""
     options, saved = context.options, context.objects
     if options.claim:
         saved = context.objects = namespace_restore_plan.select_claim(saved, options.claim)

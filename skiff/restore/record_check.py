@@ -1,4 +1,4 @@
-"""Checks that pods will get the volumes of `skiff restore --volumes-only`, which does not change their records."""
+"""Checks that pods will get the volumes of `skiff restore volumes`, which does not change their records."""
 
 from contextlib import suppress
 from functools import partial
@@ -40,5 +40,5 @@ def compare(context: RestoreContext) -> None:
                     f"no pod gets the restored data of PVC {claim}, since {reason}; {how_to_choose(str(claim))}"
                 )
         elif is_wanted and name not in context.source.volumes and not copies.is_live():
-            command = shell_command("skiff restore --pvc", claim)
+            command = shell_command("skiff restore pvc", claim)
             context.problems.append(f"PVC {claim} has no data here or in this node's backup; `{command}` finds others")

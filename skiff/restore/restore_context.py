@@ -37,7 +37,8 @@ class RestoreOptions:
 
     file: Path | None = None
     repository: RepositoryAccess | None = None
-    snapshot: str = ""
+    #: From --backup; by default, the newest one is taken.
+    backup_id: str = ""
     #: By NAMESPACE/PVC, the copy that the owner has chosen for it.
     copies: Mapping[str, str] = field(default_factory=dict)
     #: The node whose part of the backup is restored; by default this one.
@@ -64,7 +65,7 @@ class RestoreOptions:
     timeout: float = field(default=0.0, repr=False)
 
     def requested_copy(self, claim: str) -> str:
-        return self.copies.get(claim, self.snapshot)
+        return self.copies.get(claim, self.backup_id)
 
 
 @dataclass(frozen=True)
@@ -116,7 +117,7 @@ class RestoreContext:
     #: The volumes that this node restores by itself, and the others.
     volumes: Sequence[str] = ()
     cluster_volumes: Sequence[SavedVolume] = ()
-    #: With --volumes-only: the cluster's bound PersistentVolumes, from before the node was stopped.
+    #: For `skiff restore volumes`: the cluster's bound PersistentVolumes, from before the node was stopped.
     bound_volumes: Sequence[Obj] = ()
     #: The PVCs whose present data will be replaced.
     overwritten: list[str] = field(default_factory=list)

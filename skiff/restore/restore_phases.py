@@ -47,7 +47,8 @@ from skiff.restore.node import etcd_snapshot, node_restore
 from skiff.restore.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions
 from skiff.volumes import volume_data
 
-COMMAND = "skiff restore"
+#: The command that completes the journal of a restore, and its name in the journals of earlier versions.
+COMMAND, _FORMER_COMMAND = "skiff restore continue", "skiff restore"
 
 
 def run(
@@ -72,11 +73,14 @@ def run(
             options.repository.password
         ):  # it may take over another worker's volumes
             worker_passwords.check_owner(options.repository.password, current.role, current.node_name)
-        options = replace(options, volumes_only=True)
+        if not options.volumes_only:
+            raise CommandError(
+                "this host is a worker; run this on a control-plane node, or `skiff restore volumes` for its volumes"
+            )
     has_source = options.file or options.repository
     interrupted = file_move_journal.pending(layout)
     if interrupted is not None:
-        if interrupted.command != COMMAND:
+        if interrupted.command not in (COMMAND, _FORMER_COMMAND):
             file_move_journal.check_finished(layout)
         report("completing the interrupted restore")
         _complete(layout, interrupted)
@@ -88,14 +92,14 @@ def run(
                 "the volumes are in place; repeat the original command with --keep-volumes to restore the rest",
             ]
     if not has_source:
-        raise CommandError("pass a backup file or --repository; `skiff backup list --files` shows the scheduled files")
+        raise CommandError("no restore was interrupted while it moved files; repeat the original command")
     backups = backups or Backups([options.repository] if options.repository else [], report)
     phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
     if options.namespace or options.volumes_only:
         if options.node == settings.require(layout).node_name:
             options = replace(options, node="")
         phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
-        if options.node and restore_source.is_of_this_cluster(layout, backups, options.snapshot):
+        if options.node and restore_source.is_of_this_cluster(layout, backups, options.backup_id):
             phases = OTHER_NODE_PHASES
     node_file_removal.record_preexisting(layout)
     context = RestoreContext(layout, options, confirm, report, restore_in_cluster, backups, has_host_files)
@@ -109,7 +113,7 @@ def _select(context: RestoreContext) -> None:
     manifest, node = restore_source.select(context)
     context.manifest, context.source = manifest, manifests.node_part(manifest, node)
     context.report(f"backup {manifest.short_id} of {timestamps.format(manifest.time)}, in {manifest.repository}")
-    if not context.options.snapshot:
+    if not context.options.backup_id:
         context.problems += context.backups.repositories[manifest.repository].describe_unreadable()
     for warning in context.backups.describe_missed(manifest.clusterId)[-3:]:
         context.report(f"warning: {warning}")
@@ -157,10 +161,10 @@ def _fetch_node_files(context: RestoreContext, manifest: Manifest) -> None:
             restic.restore(source.id, [CLUSTER_FILE], staging)
     except ResticError as error:
         earlier = restore_source.earlier_backup(context)
-        choice = f"--snapshot {earlier.short_id}" if earlier else "another backup"
+        choice = f"--backup {earlier.short_id}" if earlier else "another backup"
         raise CommandError(
             f"{error}\nRestore {choice} instead. "
-            f"`--volumes-only --snapshot {manifest.short_id}` then restores the volumes of this one"
+            f"`skiff restore volumes --backup {manifest.short_id}` then restores the volumes of this one"
         ) from error
     try:
         restic.restore(source.id, [IMAGES], staging)
@@ -300,7 +304,7 @@ def _alternative(context: RestoreContext, name: str) -> str:
     earlier = restore_source.earlier_backup(context, name)
     if earlier is None:
         return ""
-    return f"; `--snapshot {earlier.short_id}` takes its good backup from {timestamps.format(earlier.time)}"
+    return f"; `--backup {earlier.short_id}` takes its good backup from {timestamps.format(earlier.time)}"
 
 
 def _check_unused(context: RestoreContext) -> None:
@@ -409,7 +413,7 @@ def _check_excluded_can_stay(context: RestoreContext) -> None:
             claim = context.source.volumes[name]
             raise CommandError(
                 f"nothing was restored, since PVC {claim} would lose its excluded directories; pass "
-                f"`{shell_command('--skip-volume', claim)}`, and restore it with --pvc once the node runs"
+                f"`{shell_command('--skip-volume', claim)}`, and use `skiff restore pvc` once the node runs"
             )
 
 
@@ -436,11 +440,11 @@ def _name_host_directories(context: RestoreContext) -> None:
             continue
         # On a new host, its files may be those of a fresh checkout.
         if not (context.plan and context.plan.is_new_incarnation) and context.has_host_files(context, entry):
-            context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
+            context.report(f"{entry.label} keeps its present files; `skiff restore directory` restores it")
         elif entry.snapshot:
             missing.append(entry)
         else:
-            context.problems.append(f"{entry.label} is not in this backup; `skiff restore --host-path` finds another")
+            context.problems.append(f"{entry.label} is not in this backup; `skiff restore directory` finds another")
     if missing:
         command = restore_source.host_path_command(context, missing)
         context.problems.append(f"its host directories are not restored; before their pods start, run `{command}`")
@@ -503,16 +507,16 @@ def _report(context: RestoreContext) -> None:
     if absent := listed - present:
         context.report(
             f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
-            "for each node that has lost volumes, run `skiff restore --volumes-only --node NAME` here"
+            "for each node that has lost volumes, run `skiff restore volumes --node NAME` here"
         )
     context.report("volumes that are newer than the backup keep their data; see `skiff volumes local` on each node")
     context.report("it was not checked whether the applications run; after the start, see `skiffctl why -A`")
     if context.options.overwrite and context.manifest:
         for node in sorted({v.node for v in context.manifest.volumes if v.claimUid} - {context.source.node}):
             command = shell_command(
-                "skiff restore --volumes-only --overwrite-volumes",
+                "skiff restore volumes --overwrite-volumes",
                 f"--node={node}",
-                f"--snapshot={context.manifest.id}",
+                f"--backup={context.manifest.id}",
             )
             context.report(f"warning: the volumes of node {node} are not overwritten; `{command}` does that later")
     if context.manifest and not credentials.load(context.layout):

@@ -27,10 +27,10 @@ from skiff.restore.restore_context import RestoreContext
 
 
 def select(context: RestoreContext) -> tuple[Manifest, str]:
-    """Returns the backup, and the node whose part of it has the datastore, or with --volumes-only the volumes."""
+    """Returns the backup, and the node whose part of it has the datastore, or the volumes for `restore volumes`."""
     options, current = context.options, node_restore.current_settings(context.layout)
     node = options.node or (current.node_name if current else os.uname().nodename.lower())
-    manifest = context.backups.find(options.snapshot) if options.snapshot else _default(context, node)
+    manifest = context.backups.find(options.backup_id) if options.backup_id else _default(context, node)
     if manifest.namespace not in ("", options.namespace):
         raise CommandError(f"backup {manifest.short_id} has only the namespace {manifest.namespace}; choose another")
     if options.volumes_only:
@@ -47,7 +47,7 @@ def select(context: RestoreContext) -> tuple[Manifest, str]:
         manifest = min(others, key=lambda other: abs(other.time - manifest.time), default=manifest)
     names = [part.name for part in manifest.datastore_nodes]
     if not names:
-        raise CommandError(f"backup {manifest.short_id} has no datastore; restore its volumes with --pvc")
+        raise CommandError(f"backup {manifest.short_id} has no datastore; restore its volumes with `skiff restore pvc`")
     if node in names:
         return manifest, node
     is_only_choice = len(names) == 1 and not options.node and not manifest.node(node).missing
@@ -55,7 +55,7 @@ def select(context: RestoreContext) -> tuple[Manifest, str]:
         return manifest, names[0]
     raise CommandError(
         f"backup {manifest.short_id} has no datastore of node {node}; pass --node with the control-plane node "
-        f"that this host replaces ({', '.join(names)}), or another --snapshot"
+        f"that this host replaces ({', '.join(names)}), or another --backup"
     )
 
 
@@ -85,8 +85,8 @@ def _check_not_rolled_back(context: RestoreContext, manifest: Manifest) -> None:
             context.report(f"warning: {reason}; repeat that rollback after this restore")
         elif options.namespace == namespace and not options.claim:  # one PVC goes by its branch
             raise CommandError(
-                f"{reason}. Pass --snapshot with the backup that it went to, from `skiff backup list`, "
-                f"or `--snapshot {manifest.short_id}` for the newest one"
+                f"{reason}. Pass --backup with the backup that it went to, from `skiff backup list`, "
+                f"or `--backup {manifest.short_id}` for the newest one"
             )
 
 
@@ -95,21 +95,21 @@ def _check_nothing_is_newer(context: RestoreContext, manifest: Manifest) -> None
     if later := recovery_choice.since_downgrade(own):
         raise CommandError(
             f"an earlier version has made backups since the last one with a manifest. Pass "
-            f"`--snapshot {later.short_id}` for its latest, or `--snapshot {manifest.short_id}` for the older one"
+            f"`--backup {later.short_id}` for its latest, or `--backup {manifest.short_id}` for the older one"
         )
     missed = context.backups.missed(manifest.clusterId)
     for known in reversed(context.backups.known):
         if known.id in missed and known.sequence > manifest.sequence and not known.namespace:
             raise CommandError(
                 f"the newer backup {known.id} is missing: {missed[known.id]}. "
-                f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
+                f"To restore the newest one that is left, pass `--backup {manifest.short_id}`"
             )
     # The API may be down, or restored to an earlier time.
     readable = [found.catalog.last(manifest.clusterId).sequence for found in context.backups.repositories.values()]
     if context.backups.unreadable and repository_check.last_sequence(context.layout) > max(readable):
         raise CommandError(
             f"{', '.join(context.backups.unreadable)} cannot be read, and may have a newer backup. "
-            f"To restore the newest one that is left, pass `--snapshot {manifest.short_id}`"
+            f"To restore the newest one that is left, pass `--backup {manifest.short_id}`"
         )
 
 
@@ -148,9 +148,9 @@ def stage_credentials(context: RestoreContext) -> None:
             credentials.stage(context.layout, context.backups.repositories[manifest.repository].access())
 
 
-def is_of_this_cluster(layout: Layout, backups: Backups, snapshot: str) -> bool:
+def is_of_this_cluster(layout: Layout, backups: Backups, backup_id: str) -> bool:
     """Returns False if a restore is from another cluster, whose nodes cannot get their volumes back."""
-    found = [backups.find(snapshot)] if snapshot else backups.list()
+    found = [backups.find(backup_id)] if backup_id else backups.list()
     return any(manifest.clusterId == node_state.load(layout).cluster_id for manifest in found)
 
 
@@ -160,11 +160,11 @@ def host_path_command(
     """Returns the command that restores host directories on the first entry's node, by default from this backup."""
     backup = backup or context.manifest
     assert backup is not None
-    flags = [f"--snapshot={backup.short_id}"]
+    flags = [f"--backup={backup.short_id}"]
     if backup.repository not in credentials.repositories(context.layout):
         flags += [f"--repository={backup.repository}", "--password-file=FILE"]
-    paths = (f"--host-path={entry.label}" for entry in entries if entry.node == entries[0].node)
-    return shell_command("skiff restore", *flags, *paths)
+    paths = (entry.label for entry in entries if entry.node == entries[0].node)
+    return shell_command("skiff restore directory", *paths, *flags)
 
 
 def describe_emptied(context: RestoreContext, entry: ManifestVolume) -> str:
@@ -173,7 +173,7 @@ def describe_emptied(context: RestoreContext, entry: ManifestVolume) -> str:
     A replaced node is backed up as soon as it joins, with the empty directories that the kubelet has created.
     """
     assert context.manifest is not None
-    if not entry.empty or context.options.snapshot or context.has_host_files(context, entry):
+    if not entry.empty or context.options.backup_id or context.has_host_files(context, entry):
         return ""
     for backup in reversed(context.backups.list()):
         saved = backup.volume(entry.name)
@@ -181,7 +181,7 @@ def describe_emptied(context: RestoreContext, entry: ManifestVolume) -> str:
         if is_own and saved and saved.snapshot and not saved.empty:
             return (
                 f"{entry.label} is empty, also in the newest backup; `{host_path_command(context, [saved], backup)}` "
-                f"restores its earlier files, and `--snapshot {context.manifest.short_id}` accepts it as it is"
+                f"restores its earlier files, and `--backup {context.manifest.short_id}` accepts it as it is"
             )
     return ""
 
@@ -206,7 +206,7 @@ def choose_local(context: RestoreContext, name: str, trash: Sequence[TrashedVolu
     try:
         choice = recovery_choice.choose(candidates, (name,), goal, context.options.requested_copy(claim), current)
     except DoubtfulChoiceError as error:
-        if context.options.snapshot and not (saved.snapshot or claim in context.options.copies):
+        if context.options.backup_id and not (saved.snapshot or claim in context.options.copies):
             raise recovery_choice.NoCopyError("this backup lacks its data") from error
         raise CommandError(
             f"nothing was restored. PVC {claim}: {error.explain(lambda c: use_flag(claim, c))}"

@@ -471,7 +471,7 @@ def _describe_newer_backup(volume: Volume, replica: str) -> str:
     backup = volume.record.backup
     if backup is None or all(backup.goodTime <= copy.time for copy in Copy.parse_all([replica])):
         return ""
-    command = shell_command("skiff restore --pvc", volume.claim, "--snapshot", "ID")
+    command = shell_command("skiff restore pvc", volume.claim, "--backup", "ID")
     return (
         f"comes from a replica that is older than its backup of {timestamps.format(backup.goodTime)}; "
         f"`skiff backup list` shows that, and `{command}` takes it"

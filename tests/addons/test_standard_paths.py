@@ -67,7 +67,7 @@ def test_new_node_uses_free_paths_and_leaves_the_users_files(lan: AddonNetwork) 
     assert "10-calico.conflist is ignored" in host.skiff("doctor", check=False).stdout
 
     host.skiff("backup", "create", "/var/lib/backup.tar")
-    host.skiff("restore", "/var/lib/backup.tar", "--yes")
+    host.skiff("restore", "cluster", "/var/lib/backup.tar", "--yes")
     host.skiff("down")
     assert host.sh("ls /run/netns") == "cni-theirs\n"
     host.sh("test ! -e /var/lib/kubelet; rm -rf /var/lib/skiff/kubelet/root/*")  # as `kubeadm reset` would

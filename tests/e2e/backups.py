@@ -93,8 +93,8 @@ def restore_volume(spare: Host, node: Host, location: str, output: str) -> tuple
     layout = Layout.of(spare.directory)
     shutil.rmtree(layout.state, ignore_errors=True)
     settings.save(layout.settings, ClusterSettings(node_name="spare", node_ip=spare.address, pods=False))
-    flags = f"--repository={location}", f"--snapshot={backup_id(output)}", "--volumes-only", f"--node={node.name}"
-    restore = spare.skiff("restore", *flags, check=False)
+    flags = f"--repository={location}", f"--backup={backup_id(output)}", f"--node={node.name}"
+    restore = spare.skiff("restore", "volumes", *flags, check=False)
     mark = re.search(r"restoring PVC \S+ \((\w+).*\)", restore.stdout + restore.stderr)
     assert mark, restore
     assert restore.returncode == (0 if mark[1] == "consistent" else 3), restore

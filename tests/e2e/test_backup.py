@@ -39,16 +39,16 @@ def test_a_deleted_namespace_is_restored(cluster: Cluster, newest: Kubectl, name
     listed = next(line for line in cluster.skiff("volumes", "local").stdout.splitlines() if namespace in line)
     assert Path(listed.split()[-1], "file").read_text() == "later\n"
 
-    cluster.skiff("restore", *repository, f"--namespace={namespace}", "--overwrite-volumes")
+    cluster.skiff("restore", "namespace", namespace, *repository, "--overwrite-volumes")
     assert newest.json("get", "namespace", namespace)["metadata"]["labels"][ENFORCE] == "baseline"
     assert shell("sha256sum < /data/file; sha256sum < /data/dump") == 2 * checksum
     assert shell("echo $PASSWORD; stat -c %u:%g /data/file") == "hush\n70:71\n"
     claim, owner = newest.json("get", "-n", namespace, "pvc/data-app-0", "sts/app")["items"]
     assert [reference["uid"] for reference in claim["metadata"]["ownerReferences"]] == [owner["metadata"]["uid"]]
-    again = cluster.skiff("restore", *repository, f"--namespace={namespace}", "--yes", check=False)
+    again = cluster.skiff("restore", "namespace", namespace, *repository, check=False)
     assert "pass --overwrite-volumes or --keep-volumes" in again.stderr
     newest("label", "namespace", namespace, f"{ENFORCE}-")
-    weaker = cluster.skiff("restore", *repository, f"--namespace={namespace}", "--keep-volumes", check=False)
+    weaker = cluster.skiff("restore", "namespace", namespace, *repository, "--keep-volumes", check=False)
     assert "pass --accept-namespace-labels" in weaker.stderr
 
 
@@ -90,7 +90,7 @@ def test_a_copy_leaves_its_original_alone(cluster: Cluster, newest: Kubectl, nam
     newest("patch", "-n", namespace, "secret/app", "-p", json.dumps({"metadata": {"ownerReferences": [owner]}}))
     shell(namespace, "echo saved | tee /data/file")
     cluster.skiff("backup", "create", *repository)
-    restore = "restore", *repository, f"--namespace={namespace}", f"--as={copy}"
+    restore = "restore", "namespace", namespace, *repository, f"--as={copy}"
     try:
         print(output := cluster.skiff(*restore).stdout)
         assert shell(copy, "cat /data/file; echo changed > /data/file") == "saved\n"
@@ -137,7 +137,7 @@ def test_the_pause_captures_a_busy_volume_at_one_moment(
     after, _ = sizes()
     eventually(lambda: sizes()[0] > after, "the pod writes again")
 
-    cluster.skiff("restore", *repository, f"--pvc={namespace}/data-app-0", "--overwrite-volumes", timeout=600)
+    cluster.skiff("restore", "pvc", f"{namespace}/data-app-0", *repository, "--overwrite-volumes", timeout=600)
     first, second = sizes()
     assert before < first < after
     assert first - second in (0, 1)

@@ -68,7 +68,7 @@ class TwoSchedules:
         return listed_backups(self.a, f"--schedule={schedule}")
 
     def restore(self, *flags: str, code: int = 0) -> str:
-        return skiff(self.a, "restore", f"--pvc={CLAIM}", "--overwrite-volumes", "--yes", *flags, code=code)
+        return skiff(self.a, "restore", "pvc", CLAIM, "--overwrite-volumes", *flags, code=code)
 
     def annotate(self, *annotations: str) -> None:
         kubectl(self.a, "annotate", "-nw", "pod/app-0", "--overwrite", "backup.skiff.dev/post-hook-", *annotations)
@@ -111,7 +111,7 @@ def test_the_first_backups_restore_after_21_generations(lab: TwoSchedules) -> No
     lab.write("october")
     newest = lab.back_up("nas")
     for identifier, checksum in first.items():
-        assert f"newer: backup {newest}" in lab.restore(f"--snapshot={identifier}")
+        assert f"newer: backup {newest}" in lab.restore(f"--backup={identifier}")
         assert lab.checksum() == checksum
 
 
@@ -165,7 +165,7 @@ def test_backups_survive_root_on_the_worker_and_a_prune(lab: TwoSchedules, sched
         newest = backup.result()
     assert lab.listed(schedule) == [*before[1:], newest], "the oldest was pruned, and no forgery is listed"
     for identifier in lab.listed(schedule):
-        lab.restore(f"--snapshot={identifier}")
+        lab.restore(f"--backup={identifier}")
         assert lab.checksum() == lab.ledger[identifier]
 
 
@@ -208,7 +208,7 @@ def test_the_owner_chooses_after_a_pvc_was_created_again(lab: TwoSchedules) -> N
     assert lab.checksum() == tuesday
     lab.back_up("nas")
     lab.write("wednesday")
-    skiff(lab.a, "restore", "--volumes-only", "--node=w", "--overwrite-volumes")
+    skiff(lab.a, "restore", "volumes", "--node=w", "--overwrite-volumes")
     assert lab.checksum() == tuesday, "the choice is not doubtful a second time"
 
 
@@ -233,7 +233,7 @@ def test_a_new_host_needs_only_the_repository_and_its_password(lab: TwoSchedules
     skiff(lab.a, "node", "remove", "w", "--force")
     expected = lab.ledger[lab.back_up("offsite")]
     lab.a.lose_power()
-    skiff(lab.spare, "restore", *repository_flags(lab.a, lab.repositories["offsite"]))
+    skiff(lab.spare, "restore", "cluster", *repository_flags(lab.a, lab.repositories["offsite"]))
     up(lab.spare)
     assert shell(lab.spare, CHECKSUM, "w") == expected
     newest = skiff(lab.spare, "backup", "list").splitlines()[-1].split()[0]

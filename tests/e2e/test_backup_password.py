@@ -69,12 +69,12 @@ def test_another_node_completes_a_killed_change_and_the_new_password_restores_ev
 
     for host in (a, b, worker):
         host.lose_power()
-    restore = "restore", f"--repository={location}", f"--snapshot={before}", "--node=a"
+    restore = "restore", "cluster", f"--repository={location}", f"--backup={before}", "--node=a"
     assert "wrong password" in skiff(spare, *restore, f"--password-file={old}", code=1)
     skiff(spare, *restore, f"--password-file={new}")
     up(spare)
     assert "restored copy" in skiff(spare, *change, code=1)
-    skiff(spare, "restore", "--resume")
+    skiff(spare, "restore", "activate")
     skiff(spare, "node", "remove", "b")
     skiff(spare, "node", "remove", "c", "--force")
     skiff(spare, "volumes", "failover", "c", "--yes")

@@ -102,9 +102,9 @@ def test_the_owner_ends_the_registration_of_a_killed_reader(lab: ReaderAndWriter
 def test_an_interrupted_rollback_keeps_both_its_backups(lab: ReaderAndWriter) -> None:
     expected, [target] = lab.checksum(), listed_backups(lab.a)
     lab.write()
-    rollback = "rollback", "-nb", f"--snapshot={target}", "--yes"
+    rollback = "rollback", "-nb", f"--backup={target}", "--yes"
     with lab.running_on_b(*rollback) as output:
-        [saved] = next(filter(None, (re.findall(r"is saved.*--snapshot=(\w+)", line.decode()) for line in output)))
+        [saved] = next(filter(None, (re.findall(r"is saved.*--backup=(\w+)", line.decode()) for line in output)))
     for lease in lab.leases():  # as after a day
         kubectl(lab.a, "delete", "lease", "-nkube-system", lease)
     for backup in (target, saved):
@@ -120,9 +120,9 @@ def test_restores_and_verifications_leave_no_registration(lab: ReaderAndWriter) 
     lab.back_up()
     lab.write()
     skiff(lab.b, "backup", "verify")
-    skiff(lab.a, "restore", f"--pvc={CLAIM}", "--overwrite-volumes", "--yes")
+    skiff(lab.a, "restore", "pvc", CLAIM, "--overwrite-volumes")
     assert (lab.checksum(), lab.leases()) == (expected, [])
-    skiff(lab.b, "restore", "--volumes-only", "--overwrite-volumes", "--yes")
+    skiff(lab.b, "restore", "volumes", "--overwrite-volumes")
     assert "could remove" not in skiff(lab.b, "backup", "files", CLAIM)  # while the API is down
     up(lab.b)
     assert lab.leases() == []

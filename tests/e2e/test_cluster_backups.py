@@ -89,13 +89,13 @@ def test_a_change_of_the_schedule_keeps_its_other_settings_and_all_backups(hosts
 def test_a_pvc_is_restored_in_place_and_under_another_name(hosts: list[Host]) -> None:
     a, _, worker, _ = hosts
     shell(a, "echo later | tee /data/file", "c")
-    assert "--overwrite-volumes" in skiff(a, "restore", "--pvc=c/data-app-0", code=1)
+    assert "--overwrite-volumes" in skiff(a, "restore", "pvc", "c/data-app-0", code=1)
     assert shell(a, "cat /data/file", "c") == "later"
-    skiff(a, "restore", "--pvc=c/data-app-0", "--overwrite-volumes")
+    skiff(a, "restore", "pvc", "c/data-app-0", "--overwrite-volumes")
     assert shell(a, "cat /data/file", "c") == "saved"
     assert " replaced " in skiff(worker, "volumes", "local")
 
-    skiff(a, "restore", "--pvc=b/data-app-0", "--as=default/copy", "--to=c")
+    skiff(a, "restore", "pvc", "b/data-app-0", "--as=default/copy", "--to=c")
     kubectl(a, "wait", "pvc/copy", "--for=jsonpath={.status.phase}=Bound")
     copy = Layout.of(worker.directory).default_volumes / volume_of(a, "default/copy").name
     assert (copy / "file").read_text() == "saved\n"
@@ -108,8 +108,8 @@ def test_a_namespace_returns_from_another_nodes_trash_and_as_a_copy(hosts: list[
     skiff(a, "volumes", "migrate", "--from=b", "--to=c")
     kubectl(a, "delete", "namespace", "b")
     eventually(lambda: "b/data-app-0" not in kubectl(a, "get", "pv"), "the volume is deleted", pause=1)
-    skiff(a, "restore", "--namespace=b")
-    skiff(a, "restore", "--namespace=b", "--as=staging", "--to=a")
+    skiff(a, "restore", "namespace", "b")
+    skiff(a, "restore", "namespace", "b", "--as=staging", "--to=a")
     assert [shell(a, "cat /data/file", namespace) for namespace in ("b", "staging")] == ["newer", "saved"]
 
 
@@ -118,7 +118,7 @@ def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[
     skiff(a, "backup", "schedule", "set", *repository_flags(a), "--every=12h")
     skiff(a, "backup", "create")
     assert "c/data-app-0(consistent" in skiff(a, "backup", "list").splitlines()[-1]
-    skipped = skiff(a, "restore", "--namespace=c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
+    skipped = skiff(a, "restore", "namespace", "c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
     assert "PVC skipped/data-app-0 is on hold" in skipped
     kubectl(a, "delete", "namespace", "skipped")
     shutil.rmtree(a.directory.with_name("repository") / "worker-c")
@@ -140,13 +140,13 @@ def test_a_new_host_continues_the_schedule_only_after_one_command(hosts: list[Ho
     for host in (a, b):
         host.lose_power()
     before = sorted(repository.rglob("snapshots/*"))
-    assert "pass --node" in skiff(spare, "restore", *flags, code=1)
-    skiff(spare, "restore", *flags, "--node=b")
+    assert "pass --node" in skiff(spare, "restore", "cluster", *flags, code=1)
+    skiff(spare, "restore", "cluster", *flags, "--node=b")
     up(spare)
     assert shell(spare, "cat /data/file", "b") == "newer"
     assert "suspended" in skiff(spare, "backup", "create", code=1)
     assert sorted(repository.rglob("snapshots/*")) == before
-    skiff(spare, "restore", "--resume")
+    skiff(spare, "restore", "activate")
     skiff(spare, "volumes", "failover", "a", "--yes")
     assert shell(spare, "cat /data/file", "staging") == "saved"
     skiff(spare, "node", "remove", "a")

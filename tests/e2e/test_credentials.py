@@ -331,7 +331,7 @@ def test_a_backup_from_before_all_rotations_is_restored(nodes: Nodes) -> None:
     for host in (second, third):
         host.lose_power()
     del nodes.control_plane[1:]
-    finish(first, "restore", "--yes", str(nodes.directory / "before.tar"))
+    finish(first, "restore", "cluster", "--yes", str(nodes.directory / "before.tar"))
     first.skiff("up", "--no-kubeconfig")
     assert nodes.secret("password", "value") == "swordfish"
     assert nodes.verdicts(revoked) == {"denied"}

@@ -80,9 +80,9 @@ def test_postgresql_moves_to_another_host_through_s3(
     listed = skiff(new, "backup", "list", *repository)
     marks = re.findall(r"default/data-app-0\((\w+)", listed)
     assert len(marks) == 1 or marks == ["consistent", "hooks"], "only a better backup outlives --keep"
-    assert "wrong password" in skiff(new, "restore", repository[0], f"--password-file={__file__}", code=1)
-    choice = [f"--snapshot={listed.splitlines()[-1].split()[0]}"] if len(marks) > 1 else []
-    skiff(new, "restore", *repository, *choice, code=0 if marks[-1] == "consistent" else 3)
+    assert "wrong password" in skiff(new, "restore", "cluster", repository[0], f"--password-file={__file__}", code=1)
+    choice = [f"--backup={listed.splitlines()[-1].split()[0]}"] if len(marks) > 1 else []
+    skiff(new, "restore", "cluster", *repository, *choice, code=0 if marks[-1] == "consistent" else 3)
     skiff(new, "up", "--no-kubeconfig")
     if marks[-1] != "consistent":
         skiff(new, "volumes", "release", "default/data-app-0")
@@ -105,7 +105,7 @@ def test_a_forged_image_neither_enters_a_backup_nor_stops_the_start(hosts: list[
     skiff(old, "backup", "verify", *repository)
     skiff(old, "delete", "--yes")
 
-    skiff(new, "restore", *repository)
+    skiff(new, "restore", "cluster", *repository)
     # As in a backup of an earlier version.
     write_layout(Layout.of(new.directory).restored_images, with_last_layer(runnable_image("bad:1")))
     assert "the restored image docker.io/library/bad:1 is skipped" in skiff(new, "up", "--no-kubeconfig")
@@ -129,10 +129,10 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     for host in (second, worker):
         shell(first, "echo later | tee /data/file", host.name)
 
-    assert "`skiff down`" in skiff(first, "restore", *repository, "--yes", code=1)
+    assert "`skiff down`" in skiff(first, "restore", "cluster", *repository, "--yes", code=1)
     for host in (second, third):
         skiff(host, "down")
-    skiff(first, "restore", *repository, "--yes")
+    skiff(first, "restore", "cluster", *repository, "--yes")
     skiff(first, "up", "--no-kubeconfig")
     assert "`skiff join" in skiff(second, "up", "--no-kubeconfig", code=1)
     for host in (second, third):
@@ -140,9 +140,9 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     assert "later" not in kubectl(third, "get", "configmaps")
     assert [shell(first, "cat /data/file", host.name) for host in (second, worker)] == ["later", "later"]
 
-    assert "--node d" in skiff(worker, "restore", *repository, code=1)
-    skiff(first, "restore", *repository, "--volumes-only", "--node=d", "--yes", code=1)
-    skiff(first, "restore", *repository, "--volumes-only", "--node=d", "--overwrite-volumes")
+    assert "--node d" in skiff(worker, "restore", "volumes", *repository, code=1)
+    skiff(first, "restore", "volumes", *repository, "--node=d", code=1)
+    skiff(first, "restore", "volumes", *repository, "--node=d", "--overwrite-volumes")
     assert shell(first, "cat /data/file", worker.name) == "saved"
 
 
@@ -161,9 +161,9 @@ def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts:
     read_token = "cat /var/run/secrets/kubernetes.io/serviceaccount/token"
     old_token = shell(first, read_token, worker.name)
 
-    assert "until they are adopted: b, d" in skiff(new, "restore", backup)
+    assert "until they are adopted: b, d" in skiff(new, "restore", "cluster", backup)
     up(new)
-    assert "`skiff restore --resume`" in skiff(new, "status", code=1)
+    assert "`skiff restore activate`" in skiff(new, "status", code=1)
     assert "Active" in skiff(new, "kubeconfig", "list")
     assert pool not in new.run("ip", "address").stdout
     command = new.skiff("token", "create", "--control-plane").stdout.split()[1:]
@@ -175,14 +175,14 @@ def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts:
     assert [shell(new, "cat /data/file", host.name) for host in (second, worker)] == ["saved", "saved"]
     eventually(lambda: shell(new, read_token, worker.name) != old_token, "the pod has a token of the copy")
     assert "Revoked" in skiff(new, "kubeconfig", "list"), "the second node knew of it"
-    skiff(new, "restore", "--resume")
+    skiff(new, "restore", "activate")
     eventually(
         lambda: any(pool in host.run("ip", "address").stdout for host in (new, second, worker)), "an announcement"
     )
     skiff(new, "certs", "rotate-ca", "--yes", "--grace-period=1s")
 
     skiff(second, "down")
-    skiff(new, "restore", backup, "--yes")
+    skiff(new, "restore", "cluster", backup, "--yes")
     skiff(new, "up", "--no-kubeconfig")
     assert shell(new, "cat /data/file", worker.name) == "saved", "an adopted worker stays through a second restore"
     eventually(
@@ -203,17 +203,17 @@ def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list
     kubectl(host, "delete", "namespace", "a")
     eventually(lambda: not kubectl(host, "get", "pv"), "the PersistentVolume is deleted")
     skiff(host, "volumes", "undelete", "a/data-app-0")
-    skiff(host, "restore", good[0], "--namespace=a")
+    skiff(host, "restore", "namespace", "a", f"--file={good[0]}")
     assert shell(host, "cat /data/file", "a") == "saved"
 
     skiff(host, "certs", "rotate-ca", "--yes", "--grace-period=1s")
     skiff(host, "certs", "rotate-encryption-key")
     rotated = (layout.pki / "ca.crt").read_bytes()
-    with subprocess.Popen(host.command(SKIFF, "restore", good[0], "--yes")) as restoring:
+    with subprocess.Popen(host.command(SKIFF, "restore", "cluster", good[0], "--yes")) as restoring:
         eventually(layout.move_journal.exists, "the restore has begun to move files", pause=0.0002)
         restoring.send_signal(signal.SIGKILL)
     assert "`skiff restore" in skiff(host, "up", "--no-kubeconfig", code=1)
-    skiff(host, "restore")
+    skiff(host, "restore", "continue")
     assert (layout.pki / "ca.crt").read_bytes() == rotated
 
     host = hosts[0] = replace(host, directory=host.directory.rename(host.directory.with_name("moved")))
@@ -255,7 +255,7 @@ def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: 
     skiff(old, "backup", "create", file)
     (layout.default_manifests / "later.yaml").write_text(APPLICATION)
     shell(old, "echo newer | tee /data/file")
-    skiff(old, "restore", file, "--yes")
+    skiff(old, "restore", "cluster", file, "--yes")
     skiff(old, "up", "--no-kubeconfig")
     shows(old, "PVC default/data-app-0 is pending")
     eventually(lambda: "skiff volumes undelete" in kubectl(old, "get", "events"), "the PVC's event")
@@ -265,13 +265,13 @@ def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: 
     assert " bound " in skiff(old, "volumes", "local")
     skiff(old, "down")
 
-    assert "--resume" in skiff(new, "restore", file)
+    assert "skiff restore activate" in skiff(new, "restore", "cluster", file)
     skiff(new, "up", "--no-kubeconfig")
     assert new.address in kubectl(new, "get", "nodes", "-l", "room=attic", "-owide")
     assert (Layout.of(new.directory).default_manifests / "first.yaml").exists()
     shows(new, "are suspended")
     assert "suspended" in skiff(new, "backup", "write-scheduled-file")
-    skiff(new, "restore", "--resume")
+    skiff(new, "restore", "activate")
     assert "wrote" in skiff(new, "backup", "write-scheduled-file")
 
 
@@ -325,12 +325,12 @@ def test_revoked_access_returns_only_on_request(hosts: list[Host]) -> None:
     kubectl(host, "delete", "-nshop", "secret/ci", "rolebinding/former")
     kubectl(host, "annotate", "-nshop", "ingress/web", "--overwrite", f"{ALLOW_LIST}=10.1.0.0/16")
     eventually(lambda: access() == revoked, "none has access", pause=1)
-    rollback = "rollback", *repository, "-nshop", f"--snapshot={backup}", "--yes"
-    assert join_secret in skiff(host, "restore", *repository, "-nkube-system", "--yes", code=3)
-    skiff(host, "restore", *repository, "-nshop", "--yes", code=3)
+    rollback = "rollback", *repository, "-nshop", f"--backup={backup}", "--yes"
+    assert join_secret in skiff(host, "restore", "namespace", "kube-system", *repository, code=3)
+    skiff(host, "restore", "namespace", "shop", *repository, code=3)
     output = skiff(host, *rollback)
     assert access() == revoked
 
-    skiff(host, "restore", *repository, "-nkube-system", "--yes", f"--include={join_secret}")
+    skiff(host, "restore", "namespace", "kube-system", *repository, f"--include={join_secret}")
     skiff(host, *rollback, *re.findall("add `(.*?)`", output)[0].split())
     eventually(lambda: access() == granted, "all have access again", pause=1)

@@ -42,8 +42,8 @@ class TwoVolumeNode(VolumeClient):
         assert all(f"{key}({mark}" in row for key in KEYS)
         return identifier
 
-    def restore(self, *flags: str) -> None:
-        output = self.with_repository("restore", f"--snapshot={self.torn}", "--overwrite-volumes", *flags, code=3)
+    def restore(self, *words: str) -> None:
+        output = self.with_repository("restore", *words, f"--backup={self.torn}", "--overwrite-volumes", code=3)
         assert "skiff volumes release" in output
 
     def wait_until_held(self, count: int) -> None:
@@ -74,7 +74,7 @@ def test_a_pod_with_a_hook_is_paused_unless_it_forbids_that(site: TwoVolumeNode)
 
 
 def test_a_full_restore_holds_the_volumes(site: TwoVolumeNode) -> None:
-    site.restore("--yes")
+    site.restore("cluster", "--yes")
     skiff(site.host, "up", "--no-kubeconfig")
     site.wait_for_event("app", "skiff volumes release")
     site.wait_until_held(2)
@@ -85,7 +85,7 @@ def test_a_full_restore_holds_the_volumes(site: TwoVolumeNode) -> None:
 
 def test_only_the_repair_pod_runs_until_the_release(site: TwoVolumeNode) -> None:
     for key in KEYS:
-        site.restore(f"--pvc={key}")
+        site.restore("pvc", key)
     for name in ("workload", "repair"):
         site.start(name)
         site.wait_for_event(name, "skiff volumes release")
@@ -103,6 +103,6 @@ def test_only_the_repair_pod_runs_until_the_release(site: TwoVolumeNode) -> None
 
 
 def test_a_copy_is_held_and_can_be_deleted(site: TwoVolumeNode) -> None:
-    site.restore("--pvc=default/standard", "--as=default/copy")
+    site.restore("pvc", "default/standard", "--as=default/copy")
     site.wait_until_held(1)
     site.remove("copy")

@@ -204,7 +204,7 @@ def test_restore_full_disk_and_deletion(site: FaultyNode) -> None:
     host = site.host
     host.run(SKIFF, "backup", "create", "/var/lib/backup.tar")
     site.kubectl("cordon", "a")
-    host.run(SKIFF, "restore", "/var/lib/backup.tar", "--yes", timeout=400)
+    host.run(SKIFF, "restore", "cluster", "/var/lib/backup.tar", "--yes", timeout=400)
     site.up()
     for reason in ("BackupSucceeded", "Cordoned", "RestoreSucceeded", "RecorderStopped"):
         assert [entry.ongoing for entry in site.find(reason)] == [False], reason

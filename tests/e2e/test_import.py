@@ -180,7 +180,7 @@ def check_applications(cluster: Cluster, pods: set[str]) -> None:
 def restore_etcd_snapshot(cluster: Cluster, file: Path) -> None:
     cluster.run(BINARIES / "etcdctl", f"--endpoints=unix://{cluster.directory}/run/etcd.sock", "snapshot", "save", file)
     cluster.run(KUBECTL, "delete", "secret/db")
-    cluster.skiff("restore", str(file), "--yes")
+    cluster.skiff("restore", "cluster", str(file), "--yes")
     cluster.skiff("up", "--no-kubeconfig")
     cluster.run(KUBECTL, "get", "secret/db")
 

@@ -51,8 +51,8 @@ def test_volumes_return_after_the_loss_of_an_image_and_of_their_node() -> None:
         assert c.run("sh", "-c", f'rm "$(realpath {link})"').returncode == 0
         eventually(lambda: "Missing" in skiff(a, "volumes", "status"), "the loss is reported", seconds=180, pause=10)
         assert skiff(a, "volumes", "status").count("Missing") == 1
-        assert "skiff restore --pvc x/data-app-0" in skiff(a, "status", "--timeout=120s", code=1)
-        skiff(a, "restore", "--pvc=x/data-app-0")
+        assert "skiff restore pvc x/data-app-0" in skiff(a, "status", "--timeout=120s", code=1)
+        skiff(a, "restore", "pvc", "x/data-app-0")
         assert "Missing" not in skiff(a, "volumes", "status")
         kubectl(a, "scale", "-nx", "statefulset/app", "--replicas=1")
         assert shell(a, "cat /data/file", "x") == "x"

@@ -181,11 +181,11 @@ def test_a_compose_project_with_bind_mounts_returns_on_a_new_host(lab: ShopHosts
     run(old, "db", "(while sleep 0.5; do psql -c 'insert into busy values (1)'; done) >/dev/null 2>&1 & echo started")
     expected = checksums(old)
     assert f"paused the pods of a:{project}/db" in skiff(old, "backup", "schedule", "run")
-    assert "uses" in skiff(old, "restore", f"--host-path={project}/db", "--yes", code=1)
+    assert "uses" in skiff(old, "restore", "directory", f"{project}/db", "--yes", code=1)
     compose("down")
     old.run("umount", "--lazy", lab.disk)
 
-    command = suggested(skiff(new, "restore", *lab.repository, "--node=a", code=3), "restore --snapshot")
+    command = suggested(skiff(new, "restore", "cluster", *lab.repository, "--node=a", code=3), "restore directory")
     assert "is not mounted" in skiff(new, *command, "--yes", code=1)
     assert not any(lab.disk.iterdir())
     mount_disk(new, lab.disk)
@@ -210,9 +210,9 @@ def test_a_migration_is_rolled_back_and_that_is_undone(lab: ShopHosts) -> None:
     kubectl(a, "set", "image", "-nshop", "deployment/shop", "shop=skiff.local/shop:2")
     lab.wait_for_shop()
     shell(a, f"psql -c '{ROWS}' -c 'select amount from orders limit 0'", "shop")
-    second, command = lab.database(), ("rollback", "-nshop", f"--snapshot={backup}")
+    second, command = lab.database(), ("rollback", "-nshop", f"--backup={backup}")
 
-    assert "deployments.apps/shop differs from the backup" in skiff(a, "restore", "-nshop", code=1)
+    assert "deployments.apps/shop differs from the backup" in skiff(a, "restore", "namespace", "shop", code=1)
     pods = kubectl(a, "get", "pod/app-0", "-nshop", "-ojsonpath={.metadata.uid}")
     assert "revert deployments.apps/shop" in skiff(a, *command, "--dry-run")
     assert pods == kubectl(a, "get", "pod/app-0", "-nshop", "-ojsonpath={.metadata.uid}")
@@ -255,7 +255,7 @@ def test_an_upgrade_under_the_same_tag_is_rolled_back(lab: ShopHosts) -> None:
     kubectl(a, "rollout", "restart", "-nshop", "deployment/shop")
     lab.wait_for_shop()
     assert lab.database() != first
-    skiff(a, "rollback", "-nshop", f"--snapshot={backup}", "--yes")
+    skiff(a, "rollback", "-nshop", f"--backup={backup}", "--yes")
     assert lab.database() == first
     kubectl(a, "delete", "namespace", "shop")
 
@@ -279,7 +279,7 @@ def test_a_workers_volumes_and_mount_point_keep_their_excluded_directories(lab: 
     write("old")
     assert "does not exist" in skiff(a, "backup", "schedule", "set", f"--include-path={disk}/typo", code=1)
     skiff(a, "backup", "schedule", "set", f"--include-path={disk}", f"--exclude-path={disk}/cache")
-    command = "rollback", "-nw", f"--snapshot={lab.back_up()}", "--yes"
+    command = "rollback", "-nw", f"--backup={lab.back_up()}", "--yes"
     assert re.search(r"w/data-app-0 +cache/", skiff(a, "volumes", "status"))
     write("new")
     assert a.skiff("backup", "extract", disk, "file", "-").stdout == "old\n"

@@ -75,7 +75,7 @@ def site() -> Iterator[UpgradedShop]:
 
 
 def test_a_failover_continues_from_the_backup_of_the_rollback(site: UpgradedShop) -> None:
-    skiff(site.server, "rollback", "-nshop", f"--snapshot={site.good}", "--yes")
+    skiff(site.server, "rollback", "-nshop", f"--backup={site.good}", "--yes")
     assert site.schema() == "1"
     site.worker.lose_power()
     output = skiff(site.server, "volumes", "failover", site.worker.name, "--yes")
@@ -86,7 +86,7 @@ def test_a_failover_continues_from_the_backup_of_the_rollback(site: UpgradedShop
 
 
 def test_pods_that_crash_after_a_moment_do_not_pass_for_ready(site: UpgradedShop) -> None:
-    flags = "--pvc=shop/data-app-0", f"--snapshot={site.rejected}", "--overwrite-volumes", "--timeout=0"
+    flags = "pvc", "shop/data-app-0", f"--backup={site.rejected}", "--overwrite-volumes", "--timeout=0"
     skiff(site.server, "restore", *flags)
     skiff(site.worker, "up", "--no-kubeconfig")
     kubectl(site.server, "wait", f"node/{site.worker.name}", "--for=condition=Ready", "--timeout=180s")

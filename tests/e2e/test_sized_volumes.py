@@ -194,7 +194,7 @@ def test_a_full_pool_refuses_snapshots_and_volumes_and_backups_pause_instead(sit
     site.kubectl("delete", "volumesnapshot", "refused")
     site.sh("late", "true")
     site.remove("late")
-    skiff(site.host, "restore", *REPOSITORY, "--pvc=default/db", "--as=default/paused")
+    skiff(site.host, "restore", "pvc", "default/db", *REPOSITORY, "--as=default/paused")
     site.check_copy("paused", expected)
 
 
@@ -203,7 +203,7 @@ def test_backups_use_snapshots_and_restore(site: PooledDatabase) -> None:
         with site.undisturbed():
             expected = site.acknowledged()
             assert "took a snapshot of PVC default/db" in skiff(site.host, "backup", "create", *REPOSITORY)
-        skiff(site.host, "restore", *REPOSITORY, "--pvc=default/db", f"--as=default/{name}")
+        skiff(site.host, "restore", "pvc", "default/db", *REPOSITORY, f"--as=default/{name}")
         volume = site.get("pv", site.get("pvc", name)["spec"]["volumeName"])
         assert volume["spec"]["csi"] == {"driver": DRIVER, "volumeHandle": volume["metadata"]["name"], "fsType": "xfs"}
         site.check_copy(name, expected)
@@ -373,7 +373,7 @@ def test_a_restored_datastore_tells_which_snapshots_are_gone(site: PooledDatabas
     site.kubectl("delete", "volumesnapshot", "deleted-later")
     site.snapshot("taken-later", "db")
     eventually(lambda: len(site.get("volumesnapshotcontents")["items"]) == 1, "the first is deleted")
-    skiff(site.host, "restore", "/var/log/before.tar", "--yes")
+    skiff(site.host, "restore", "cluster", "/var/log/before.tar", "--yes")
     skiff(site.host, "up", "--no-kubeconfig")
     site.check_database()
     site.wait("volumesnapshot/deleted-later", ".status.readyToUse", "false")
@@ -412,7 +412,7 @@ def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_devi
     subprocess.run(["cp", "-a", *kept, new.system.logs], check=True)
     site.ledger = new.system.logs / "ledger"
     (site.ledger / "acks").write_text("\n".join([*expected, ""]))
-    skiff(new, "restore", *REPOSITORY, "--yes")
+    skiff(new, "restore", "cluster", *REPOSITORY, "--yes")
     up(new)
     site.check_database()
     assert site.sh("db", "df -m /data | awk 'END {print $2}'") + "Mi" == capacity

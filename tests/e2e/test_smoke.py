@@ -110,5 +110,5 @@ def test_a_deleted_namespace_returns_with_its_data(cluster: Cluster, admin: Kube
     admin("delete", "namespace", "data")
     eventually(lambda: not admin.json("get", "pv")["items"], "the PersistentVolume is deleted")
 
-    cluster.skiff("restore", *repository, "--namespace=data", "--overwrite-volumes")
+    cluster.skiff("restore", "namespace", "data", *repository, "--overwrite-volumes")
     assert shell("sha256sum < /data/file; echo $PASSWORD") == f"{checksum}hush\n"

@@ -153,7 +153,7 @@ def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore
     assert [manifest["spec"]["id"].startswith(snapshot) for manifest in manifests] == [True]
     earlier.skiff("backup", "schedule", "run", timeout=300)
     assert len(kubectl.json("get", "backupmanifests")["items"]) == len(manifests) + 1
-    earlier.skiff("restore", "--pvc=default/data-app-0", f"--snapshot={snapshot}", "--overwrite-volumes")
+    earlier.skiff("restore", "pvc", "default/data-app-0", f"--backup={snapshot}", "--overwrite-volumes")
     assert shell(earlier, "cat /data/file") == "saved"
 
 
@@ -215,13 +215,14 @@ def test_an_older_cluster_must_pass_through_the_oldest_version_and_keeps_its_bac
             shell(a, f"echo {text} | tee /data/file", "w")
             run(a, skiff, "backup", "schedule", "run")
             shell(a, "echo lost | tee /data/file", "w")
-            run(a, skiff, "restore", "--pvc=w/data-app-0", "--overwrite-volumes")
+            claim = ["pvc", "w/data-app-0"] if skiff == SKIFF else ["--pvc=w/data-app-0"]
+            run(a, skiff, "restore", *claim, "--overwrite-volumes")
             assert shell(a, "cat /data/file", "w") == text
 
         run(a, SKIFF, "upgrade")
         back_up_and_restore(SKIFF, "older-agent")
         run(w, SKIFF, "upgrade")
-        run(a, SKIFF, "restore", "--pvc=w/data-app-0", f"--snapshot={without_manifest}", "--overwrite-volumes")
+        run(a, SKIFF, "restore", "pvc", "w/data-app-0", f"--backup={without_manifest}", "--overwrite-volumes")
         assert shell(a, "cat /data/file", "w") == "saved"
         run(a, SKIFF, "backup", "delete", without_manifest, "--yes")
 

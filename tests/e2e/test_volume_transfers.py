@@ -95,7 +95,7 @@ def test_one_command_brings_it_back_after_a_power_loss(site: PgbenchCluster) -> 
 def test_a_datastore_from_before_the_failover_starts_no_pod_on_the_old_copy(site: PgbenchCluster) -> None:
     new, old = site.current_and_other()
     skiff(new, "down")
-    skiff(site.a, "restore", str(site.ledger / "before.tar"), "--yes")
+    skiff(site.a, "restore", "cluster", str(site.ledger / "before.tar"), "--yes")
     (counter := site.ledger / "counter").write_text("")
     for host in (site.a, old):
         skiff(host, "up", "--no-kubeconfig")

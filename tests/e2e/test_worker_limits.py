@@ -95,5 +95,5 @@ def test_a_worker_that_fills_the_storage_leaves_room_for_the_others(hosts: list[
         output, saved = back_up(a, repository, 3)
         assert ("node w: its backup was stopped: the disk of" in output, saved) == (True, ["a", "x"])
     shell(a, "echo later | tee /data/file", "x")
-    skiff(a, "restore", "--pvc=x/data-app-0", "--overwrite-volumes", "--yes", *repository_flags(a, repository))
+    skiff(a, "restore", "pvc", "x/data-app-0", "--overwrite-volumes", *repository_flags(a, repository))
     assert shell(a, "cat /data/file", "x") == "second"

@@ -248,7 +248,7 @@ scenario_up() {
   login "$skiff" down
   ! grep warning "$machine/output" || fail "skiff down warns without a reason"
   [[ -z $(transient_units) ]] || fail "skiff down stops the transient unit"
-  login "$skiff" restore --yes /srv/backup.tar
+  login "$skiff" restore cluster --yes /srv/backup.tar
   login "$skiff" up --no-kubeconfig
   within 90 "the pod is back" events_are "start preStop SIGTERM start"
   expect_empty_sessions

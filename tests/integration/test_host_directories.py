@@ -47,7 +47,7 @@ def test_the_owner_of_the_parent_cannot_redirect_the_download(node: FakeNode, ap
         return original(snapshot, names, target)
 
     original, node.restic.restore_readable = node.restic.restore_readable, restore
-    node.skiff(f"restore --host-path={app} --yes")
+    node.skiff(f"restore directory {app} --yes")
     assert not list(app.parent.glob(".skiff-replaced-*/*"))
 
 
@@ -56,7 +56,7 @@ def test_restored_files_do_not_inherit_the_acl_of_the_parent(node: FakeNode, app
     entries = (1, 7, -1), (2, 7, 70), (4, 0, -1), (16, 7, -1), (32, 0, -1)
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
     os.setxattr(app.parent, "system.posix_acl_default", acl)
-    node.skiff(f"restore --host-path={app} --yes")
+    node.skiff(f"restore directory {app} --yes")
     assert "system.posix_acl_access" not in os.listxattr(app / "file")
 
 
@@ -70,7 +70,7 @@ def test_a_failed_exchange_is_undone(node: FakeNode, app: Path, monkeypatch: pyt
     for name in names:
         (app / name).write_text("new")
     monkeypatch.setattr(os, "rename", rename)
-    node.skiff(f"restore --host-path={app} --yes", 1)
+    node.skiff(f"restore directory {app} --yes", 1)
     assert {(app / name).read_text() for name in names} == {"new"}
     assert os.listdir(app.parent) == ["app"]
 
@@ -80,7 +80,7 @@ def test_the_download_of_a_killed_restore_is_removed(node: FakeNode, app: Path) 
     (work := app.parent / ".skiff-replaced-1-app").mkdir(0o700)
     for path in (f"download/{name}/file", "files/file"):
         write_private(work / path, b"left")
-    node.skiff(f"restore --host-path={app} --yes")
+    node.skiff(f"restore directory {app} --yes")
     assert sorted(work.rglob("*")) == [work / "files", work / "files/file"]
 
 
@@ -101,7 +101,7 @@ def test_a_volume_behind_a_link_does_not_count_as_included(node: FakeNode, app: 
     node.skiff(f"backup schedule set --include-path={app}/library")
     assert "warning" not in node.skiff("backup schedule run")
     shutil.rmtree(app)
-    assert "alone first" in node.skiff(f"restore --host-path={app} --host-path={app}/library --yes", 1)
+    assert "alone first" in node.skiff(f"restore directory {app} {app}/library --yes", 1)
 
 
 def test_a_pod_that_uses_it_through_a_link_prevents_the_restore(
@@ -110,7 +110,7 @@ def test_a_pod_that_uses_it_through_a_link_prevents_the_restore(
     (app.parent / "alias").symlink_to("app")
     node.pods = [writer(app.parent / "alias/db")]
     monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of the pod"])
-    assert "pod shop/app uses" in node.skiff(f"restore --host-path={app} --yes", 1)
+    assert "pod shop/app uses" in node.skiff(f"restore directory {app} --yes", 1)
 
 
 def test_a_pod_that_starts_during_the_download_prevents_the_restore(
@@ -123,7 +123,7 @@ def test_a_pod_that_starts_during_the_download_prevents_the_restore(
     original, node.restic.restore_readable = node.restic.restore_readable, restore
     monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of the pod"])
     (app / "db/file").write_text("new")
-    assert "pod shop/app uses" in node.skiff(f"restore --host-path={app} --yes", 1)
+    assert "pod shop/app uses" in node.skiff(f"restore directory {app} --yes", 1)
     assert ((app / "db/file").read_text(), os.listdir(app.parent)) == ("new", ["app"])
 
 
@@ -134,14 +134,14 @@ def test_it_is_captured_with_the_pvc_of_its_application(node: FakeNode, app: Pat
 
 
 def test_empty_directories_do_not_pass_for_its_files(node: FakeNode, app: Path) -> None:
-    restore = "restore --volumes-only --keep-volumes"
+    restore = "restore volumes --keep-volumes"
     (app / "file").unlink()
     assert "keeps its present files" in node.skiff(restore)
     (app / "db/file").unlink()
     assert "host directories are not restored" in node.skiff(restore, 3)
     node.back_up()  # as when a replaced node joins
-    assert f"--snapshot={node.backups[0].id}" in node.skiff(restore, 3)
-    node.skiff(f"{restore} --snapshot={node.backups[-1].id}")
+    assert f"--backup={node.backups[0].id}" in node.skiff(restore, 3)
+    node.skiff(f"{restore} --backup={node.backups[-1].id}")
 
 
 def test_an_interrupted_restore_still_names_it(node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -150,11 +150,11 @@ def test_an_interrupted_restore_still_names_it(node: FakeNode, app: Path, monkey
     monkeypatch.setattr("skiff.restore.node.node_restore.plan_file_moves", lambda *_: [])
     monkeypatch.setattr("skiff.lifecycle.teardown.stop_node", lambda *_: None)
     shutil.rmtree(app)
-    restore = f"restore --snapshot={node.backups[0].id} --overwrite-volumes --yes"
+    restore = f"restore cluster --backup={node.backups[0].id} --overwrite-volumes --yes"
     with monkeypatch.context() as patch:
         patch.setattr("skiff.operations.file_move_journal.move", Mock(side_effect=OSError("power loss")))
         node.skiff(restore, 1)
-    assert f"--host-path=a:{app}" in node.skiff(restore, 3)
+    assert f"restore directory a:{app}" in node.skiff(restore, 3)
 
 
 @pytest.mark.parametrize("state", ["Ready", "NotReady", "removed"])
@@ -169,7 +169,7 @@ def test_on_another_node_it_names_the_workloads_that_wait_for_the_lost_one(
     node.api.objects["nodes"][0]["status"]["conditions"][0]["status"] = str(state == "Ready")
     if state == "removed":
         del node.api.objects["nodes"][0]
-    output = node.skiff(f"restore --host-path=a:{app} --to=b --yes", 0 if state == "Ready" else 3)
+    output = node.skiff(f"restore directory a:{app} --to=b --yes", 0 if state == "Ready" else 3)
     patch = '{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"b"}}}}}'
     assert (f"kubectl patch -n shop deployments/photos -p '{patch}'" in output) == (state != "Ready")
     assert "unrelated" not in output
@@ -201,7 +201,7 @@ def test_any_kind_can_wait_for_the_lost_node(
     body["metadata"] = {"name": "photos", "namespace": "shop", "ownerReferences": owners}
     body["status"] = {"phase": phase, "conditions": [{"type": phase, "status": "True"}]}
     node.api.add(f"/api/v1/{resource}", body)
-    output = node.skiff(f"restore --host-path=a:{app} --to=b --yes", 3 if is_named else 0)
+    output = node.skiff(f"restore directory a:{app} --to=b --yes", 3 if is_named else 0)
     assert (f"{resource}/photos" in output) == is_named
 
 
@@ -238,7 +238,7 @@ def test_any_way_of_selecting_the_lost_node_is_named(node: FakeNode, app: Path, 
     bound = writer(app)  # its operator replaces it, and has not asked for that node
     bound["metadata"]["ownerReferences"] = [{"kind": "Database", "controller": True}]
     node.api.add("/api/v1/pods", bound)
-    output = node.skiff(f"restore --host-path=a:{app} --to=b --yes", 3)
+    output = node.skiff(f"restore directory a:{app} --to=b --yes", 3)
     named = dict(re.findall(r"/(\S+) in namespace shop cannot run(.*)", output))
     assert '{"nodeName":"b"}' in named.pop("name")
     assert '{"nodeName":"b","nodeSelector":{"kubernetes.io/hostname":"b"}}' in named.pop("both")
@@ -248,4 +248,4 @@ def test_any_way_of_selecting_the_lost_node_is_named(node: FakeNode, app: Path, 
 
 
 def test_a_removed_node_is_no_target(node: FakeNode, app: Path) -> None:
-    assert "with --to" in node.skiff(f"restore --host-path={app} --as=removed:{app} --yes", 1)
+    assert "with --to" in node.skiff(f"restore directory {app} --as=removed:{app} --yes", 1)

@@ -96,7 +96,7 @@ def test_extraction_overwrites_nothing_and_grants_nothing(node: Node, tmp_path: 
     extract("d/small", "missing/new", code=1)
     extract("d/outside", "new", code=1)
     extract("../pvc-b/d", "new", code=2)
-    assert "no backup has the ID" in extract("d", "new", "--snapshot=ffffff", code=1)
+    assert "no backup has the ID" in extract("d", "new", "--backup=ffffff", code=1)
     assert "lists a/data, b/data" in node.skiff("backup", "files", "a/typo", code=1)
     assert describe(tmp_path) == before
     extract("d/small", "mine", "--overwrite")
@@ -128,8 +128,8 @@ def test_a_restore_keeps_what_its_backup_has_excluded(node: Node) -> None:
     annotate(node, {exclusions.EXCLUDE_PATHS: "d"})
     write(node.a, "new", *names, "later/cache/x")
     replaced = contents(node.a)
-    assert "newer than the backup" in node.skiff("restore", code=1)
-    node.skiff("restore", "--overwrite-volumes")
+    assert "newer than the backup" in node.skiff("restore", "volumes", code=1)
+    node.skiff("restore", "volumes", "--overwrite-volumes")
     kept = {name for name, content in contents(node.a).items() if content == b"new"}
     assert kept == {"c[1]/x", "c[1]/.hidden", "pg/pg_wal/1", "later/cache/x"}
     assert [contents(entry.path) for entry in node.store.trashed() if entry.volume == "pvc-a"] == [replaced]
@@ -142,7 +142,7 @@ def test_an_excluded_volume_is_never_emptied(node: Node) -> None:
     annotate(node, {exclusions.EXCLUDE: "true"})
     node.back_up()
     before = describe(node.a)
-    node.skiff("restore", "--overwrite-volumes")
+    node.skiff("restore", "volumes", "--overwrite-volumes")
     assert describe(node.a) == before
     assert "is empty, since it was excluded" in node.lose_and_restore(code=3)
     assert (os.listdir(node.a), stat.S_IMODE(node.a.stat().st_mode)) == ([], 0o750)
@@ -172,11 +172,11 @@ def test_a_host_directory_is_restored_and_keeps_what_it_had(node: Node, disk: Pa
     write(directory, "new", "file", "d/file", "added")
     os.chown(directory, 0, 0)
     before = describe(disk)
-    assert "needs confirmation" in skiff(f"restore --host-path={directory}", 1)
-    for flags in ("--as=/etc", f"--as={node.layout.state}/x", f"--as={disk}/no/parent", f"--host-path={disk}/typo"):
-        skiff(f"restore --host-path={directory} --yes {flags}", 1)
+    assert "needs confirmation" in skiff(f"restore directory {directory}", 1)
+    for flags in ("--as=/etc", f"--as={node.layout.state}/x", f"--as={disk}/no/parent", f"{disk}/typo"):
+        skiff(f"restore directory {directory} --yes {flags}", 1)
     assert describe(disk) == before
-    output = skiff(f"restore --host-path={directory} --yes")
+    output = skiff(f"restore directory {directory} --yes")
     [kept] = disk.glob(".skiff-replaced-*/files")
     assert str(kept) in output
     assert contents(kept) == {"file": b"new", "d": True, "d/file": b"new", "added": b"new"}
@@ -194,11 +194,11 @@ def test_a_host_directory_needs_its_disk_and_its_real_path(node: Node, disk: Pat
     shutil.rmtree(directory)
     directory.symlink_to("other")
     assert "now leads to" in node.back_up(code=3)
-    assert "leads to" in skiff(f"restore --host-path={directory} --yes", 1)
+    assert "leads to" in skiff(f"restore directory {directory} --yes", 1)
     mounting.unmount(str(disk))
     directory.mkdir()
     assert "is not mounted" in node.back_up(code=3)
-    assert "is not mounted" in skiff(f"restore --host-path={directory} --yes", 1)
-    assert "is not mounted" in skiff(f"restore --host-path={directory} --as={disk}/copy --yes", 1)
-    skiff(f"restore --host-path={directory} --accept-other-disk --yes")
+    assert "is not mounted" in skiff(f"restore directory {directory} --yes", 1)
+    assert "is not mounted" in skiff(f"restore directory {directory} --as={disk}/copy --yes", 1)
+    skiff(f"restore directory {directory} --accept-other-disk --yes")
     assert contents(disk) == {"app": True, "app/file": b"saved"}

@@ -65,7 +65,6 @@ class Node:
 
     def skiff(self, *words: str, code: int = 0, by_schedule: bool = False) -> str:
         flags = [] if by_schedule else [f"--repository={self.repository}"]
-        flags += ["--volumes-only"] if words[0] == "restore" else []
         return self.cluster.skiff(shlex.join([*words, *flags]), code, RESTIC_PASSWORD=PASSWORD)
 
     def back_up(self, code: int = 0) -> str:
@@ -75,7 +74,7 @@ class Node:
     def lose_and_restore(self, *flags: str, code: int = 0) -> str:
         for volume in (self.a, self.b):
             remove_tree(volume)
-        return self.skiff("restore", *flags, code=code)
+        return self.skiff("restore", "volumes", *flags, code=code)
 
     def backups(self) -> list[Manifest]:
         return self.cluster.backups
@@ -198,7 +197,7 @@ def test_writes_through_a_mapping_are_not_lost(node: Node, monkeypatch: pytest.M
     node.mapped = frozenset()
     node.back_up()
     for backup, expected in zip(node.backups(), (2, 3), strict=True):
-        node.lose_and_restore(f"--snapshot={backup.id}", "--skip-volume=b/data")
+        node.lose_and_restore(f"--backup={backup.id}", "--skip-volume=b/data")
         assert file.read_bytes()[0] == expected
     assert not node.b.exists()
 
@@ -272,9 +271,9 @@ def test_inconsistent_backups_are_marked_and_expire_no_consistent_one(
         assert "a/data is not crash-consistent" in node.status()
     first, last = node.backups()
     assert "a/data(inconsistent)" in node.skiff("backup", "list")
-    assert first.id[:8] in node.skiff("restore", "--overwrite-volumes", code=1)
+    assert first.id[:8] in node.skiff("restore", "volumes", "--overwrite-volumes", code=1)
     assert "marked inconsistent" in node.lose_and_restore(f"--use=a/data={last.id}", code=3)
-    node.lose_and_restore(f"--snapshot={first.id}")
+    node.lose_and_restore(f"--backup={first.id}")
     assert describe(node.a) == expected
 
 
@@ -287,7 +286,7 @@ def test_a_flipped_bit_costs_one_file_until_the_next_backup(node: Node, is_live:
     flip_bit(node.largest("data/*/*"))
     assert "d/large [1]" in node.skiff("backup", "verify", code=3)
     assert "d/large" in node.status()
-    assert "present data stay" in node.skiff("restore", "--overwrite-volumes", code=3)
+    assert "present data stay" in node.skiff("restore", "volumes", "--overwrite-volumes", code=3)
     assert large.read_bytes() == content
     if not is_live:
         large.unlink()
@@ -295,7 +294,7 @@ def test_a_flipped_bit_costs_one_file_until_the_next_backup(node: Node, is_live:
     assert "has been repaired" in node.back_up(code=3)
     node.skiff("backup", "verify")
     assert (first.id[:8] in node.status()) != is_live
-    output = node.lose_and_restore(f"--snapshot={first.id}", code=0 if is_live else 3)
+    output = node.lose_and_restore(f"--backup={first.id}", code=0 if is_live else 3)
     if not is_live:
         assert "missing or damaged: d/large [1] (" in output
         del expected[0][Path("d/large [1]")]
@@ -309,7 +308,7 @@ def test_a_flipped_bit_costs_one_file_until_the_next_backup(node: Node, is_live:
 def test_damaged_metadata_are_repaired(node: Node, pattern: str, code: int) -> None:
     node.back_up()
     flip_bit(node.largest(pattern))
-    node.skiff("restore", "--overwrite-volumes", code=code)
+    node.skiff("restore", "volumes", "--overwrite-volumes", code=code)
     if not code:  # the restore has rebuilt the index
         flip_bit(node.largest(pattern))
     assert "has been repaired" in node.back_up(code=3)
@@ -342,12 +341,10 @@ def test_a_backup_of_an_earlier_version_restores_but_newer_data_in_the_trash_com
     identifier, _ = node.restic.backup(node.layout.state, ["images"], "a", tags)
     expected = describe(node.b)
     (node.a / "newer").touch()
-    assert identifier[:8] in node.skiff("restore", code=1)
+    assert identifier[:8] in node.skiff("restore", "volumes", code=1)
     for flags in (["--keep-volumes"], ["--overwrite-volumes"]):
         node.store.delete("pvc-a", time.time())
-        assert "trash" in node.lose_and_restore(
-            f"--snapshot={identifier}", *flags, code=3
-        )  # its consistency is unknown
+        assert "trash" in node.lose_and_restore(f"--backup={identifier}", *flags, code=3)  # its consistency is unknown
         assert (node.a / "newer").exists() == (flags != ["--overwrite-volumes"])
         assert describe(node.b) == expected
 
@@ -360,9 +357,9 @@ def test_a_restored_copy_writes_nothing_and_a_vanished_disk_is_reported(
     node.back_up()
     expected = describe(node.repository)
     node.cluster.become_copy("copy")
-    assert "restore --resume" in node.back_up(code=1)
+    assert "restore activate" in node.back_up(code=1)
     for flags in (["create"], ["schedule", "set", "--every=1h"]):
-        assert "restore --resume" in node.skiff("backup", *flags, code=1)
+        assert "restore activate" in node.skiff("backup", *flags, code=1)
     node.skiff("backup", "verify")
     assert describe(node.repository) == expected
 
@@ -400,7 +397,7 @@ def test_a_damaged_volume_and_its_pods_others_overwrite_nothing(
     (node.b / "newer").touch()
     expected = describe(node.store.directory)
     flip_bit(node.largest("data/*/*"))
-    node.skiff("restore", "--overwrite-volumes", code=3)
+    node.skiff("restore", "volumes", "--overwrite-volumes", code=3)
     copies = node.store.copies
     for prepared in (copies / "pvc-b", copies):  # for the state of a restored copy, which must not have been written
         prepared.rmdir()
@@ -454,7 +451,7 @@ def test_every_kind_of_damage_is_repaired(node: Node, kind: str, fault: Callable
     if kind != "data":  # then nothing has to be uploaded again
         (node.a / "large").unlink()
     assert "has been repaired" in node.back_up(code=3)
-    node.lose_and_restore(f"--snapshot={first.id}")
+    node.lose_and_restore(f"--backup={first.id}")
     assert describe(node.a) == expected
 
 

@@ -77,8 +77,8 @@ def test_a_restore_with_the_workers_password(
 ) -> None:
     [backup] = Backups([forge(tmp_path, *LARGE)[0]], print).list()
     monkeypatch.setattr(inventory, "call_api", lambda *_: [])
-    flags = f"--state-dir={host.layout.state}", f"--repository={tmp_path}/repository", f"--snapshot={backup.id}"
-    done = CliRunner().invoke(root, ["restore", "--volumes-only", *flags], env={"RESTIC_PASSWORD": PASSWORD})
+    flags = f"--state-dir={host.layout.state}", f"--repository={tmp_path}/repository", f"--backup={backup.id}"
+    done = CliRunner().invoke(root, ["restore", "volumes", *flags], env={"RESTIC_PASSWORD": PASSWORD})
     assert (done.exit_code, "is getting too full" in done.output) == (3, True), done.output
     assert is_clean(host)
 

@@ -92,7 +92,7 @@ class Original:
     user_token: str
 
     def restore(self, layout: Layout) -> str:
-        result = skiff("restore", self.backup, "--yes", "--state-dir", layout.state)
+        result = skiff("restore", "cluster", self.backup, "--yes", "--state-dir", layout.state)
         assert result.exit_code == 0, result.output
         return result.output
 

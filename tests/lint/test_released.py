@@ -17,6 +17,7 @@ import msgspec
 import pytest
 
 from skiff.__main__ import root
+from skiff.commands import restore_old_forms
 from skiff.ctl.__main__ import root as ctl
 from skiff.node.config import oldest_version
 from skiff.node.config.settings import ClusterSettings
@@ -60,7 +61,9 @@ def test_the_manual_names_the_oldest_version() -> None:
 
 @pytest.mark.parametrize("release", RELEASED)
 def test_commands_flags_and_settings_of_a_release_work(release: str) -> None:
-    assert not of_release(release) - present(), "keep them; CONTRIBUTING.md says for how long"
+    # Before the first release, `skiff restore` got subcommands. Its former flags are parsed, and lead to the new form.
+    translated = set(flags(restore_old_forms.PARSER, "skiff restore")) if release == "oldest" else set()
+    assert not of_release(release) - present() - translated, "keep them; CONTRIBUTING.md says for how long"
     stored = RELEASED[release]["settings"]
     read = json.loads(msgspec.json.encode(msgspec.convert(stored, ClusterSettings)))
     assert {name: read.get(name) for name in stored} == stored

@@ -1,4 +1,4 @@
-"""Runs `skiff restore --namespace` and `skiff rollback` against simulated clusters.
+"""Runs `skiff restore namespace` and `skiff rollback` against simulated clusters.
 
 The commands, the datastore's snapshot and the controllers are real. The repository is a list, and a volume's data are
 a string.
@@ -97,17 +97,19 @@ class Site:
 
     def run(self, command: str, code: int = 0) -> str:
         """Runs `skiff ...`, checks its exit code, and returns its output."""
-        words = [*shlex.split(command)[1:], "--yes", f"--state-dir={self.layout.state}"]
-        result = CliRunner().invoke(root, [words[0], "--timeout=30s", *words[1:]], catch_exceptions=False)
+        words = [*shlex.split(command)[1:], f"--state-dir={self.layout.state}"]
+        words += ["--yes"] if words[0] == "rollback" else []
+        words += [] if "--timeout" in command else ["--timeout=30s"]
+        result = CliRunner().invoke(root, words, catch_exceptions=False)
         print(result.output)
         assert result.exit_code == code, result.output
         return result.output
 
     def restore(self, flags: str = "", code: int = 0) -> str:
-        return self.run(f"skiff restore -n {NAMESPACE} {flags}", code)
+        return self.run(f"skiff restore namespace {NAMESPACE} {flags}", code)
 
     def roll_back(self, flags: str = "", code: int = 0, backup: int = 0) -> str:
-        return self.run(f"skiff rollback -n {NAMESPACE} --snapshot={self.backups[backup].id} {flags}", code)
+        return self.run(f"skiff rollback -n {NAMESPACE} --backup={self.backups[backup].id} {flags}", code)
 
     def undo(self, output: str) -> str:
         return self.run(re.findall("`(skiff rollback .*?)`", output)[-1])

@@ -44,6 +44,6 @@ def main() -> None:
             photo = host.directory.with_name(f"photo-{number}")
             one.append(measure(host, "backup", "extract", "photos/data-app-0", photo.name, str(photo)))
             assert photo.read_bytes() == (volume / photo.name).read_bytes()
-            whole.append(measure(host, "restore", "--pvc=photos/data-app-0", f"--as=photos/copy-{number}"))
+            whole.append(measure(host, "restore", "pvc", "photos/data-app-0", f"--as=photos/copy-{number}"))
     ours, theirs = statistics.median(one), statistics.median(whole)
     print(f"one photo / its volume: {ours:.1f} s / {theirs:.1f} s = {ours / theirs:.2f}")

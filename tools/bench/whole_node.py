@@ -193,8 +193,8 @@ def compare_unchanged(nodes: Sequence[Node], rounds: int) -> None:
     for file in contents:
         file.unlink()
     for node in nodes:
-        flags = f"--repository={REPOSITORY}", PASSWORD_FLAG, "--volumes-only", "--overwrite-volumes"
-        node.host.run(node.skiff, "restore", *flags, timeout=900)
+        flags = f"--repository={REPOSITORY}", PASSWORD_FLAG, "--overwrite-volumes"
+        node.host.run(node.skiff, "restore", "volumes", *flags, timeout=900)
     for file, content in contents.items():
         if file.read_bytes() != content:
             raise RuntimeError(f"{file} differs after the restore")

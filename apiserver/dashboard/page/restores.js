@@ -117,7 +117,7 @@ export const RestoreLink = ({ namespace, name }) => useIsAllowed("list", "backup
 export function DeletedClaims({ namespace }) {
   const result = useQuery({ query: "backups", namespace });
   return (result.error || result.data?.claims.length > 0) && html`<${Panel} title="Deleted PVCs that have backups"><${Loaded} sources=${[result]}>
-    <${Message} text=${"A node's trash may still have newer data, which `skiff restore --pvc NAMESPACE/NAME` brings back."} />
+    <${Message} text=${"A node's trash may still have newer data, which `skiff restore pvc NAMESPACE/NAME` brings back."} />
     ${result.data?.claims.map((claim) => html`<${Group} key=${`${claim.namespace}/${claim.name}`} className="entry" justify="space-between">
       <${Text} size="sm" className="wrap">${claim.namespace}/${claim.name}, last saved <${When} time=${claim.time} /><//>
       <${RestoreLink} namespace=${claim.namespace} name=${claim.name} /><//>`)}<//><//>`;

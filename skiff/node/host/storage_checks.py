@@ -26,7 +26,7 @@ ACCEPT_HINT = "`skiff up --accept-storage-changes`"
 REJOIN_HINT = "`skiff join --control-plane` with the flags that `skiff token create --control-plane` prints there"
 RECOVER_HINT = (
     f"If its disk is not mounted, mount it. If other control-plane nodes are running, run {REJOIN_HINT}. "
-    "Otherwise run `skiff restore` with a backup"
+    "Otherwise run `skiff restore cluster` with a backup"
 )
 
 
@@ -157,7 +157,8 @@ def check_volumes(layout: Layout) -> None:
     if all(path.name == "lost+found" for path in directory.glob("*")):
         raise CommandError(
             f"the volumes in {directory} are missing. If their disk is not mounted, mount it. "
-            f"Otherwise run `skiff restore` with a backup that has volumes, or {ACCEPT_HINT} to start without them"
+            f"Otherwise run `skiff restore volumes` with a backup that has volumes, "
+            f"or {ACCEPT_HINT} to start without them"
         )
 
 

@@ -50,7 +50,7 @@ async def record(node: ClusterSettings, layout: Layout) -> None:
                 raise CommandError(
                     f"the datastore holds cluster {cluster_id}, "
                     f"but this node belongs to {recorded_id}; run `skiff down` and "
-                    f"mount the right disk, or run `skiff restore`. To keep this datastore, "
+                    f"mount the right disk, or run `skiff restore cluster`. To keep this datastore, "
                     f"run {storage_checks.ACCEPT_HINT}"
                 )
             # A node that joined with an earlier version has not received the ID with its keys.

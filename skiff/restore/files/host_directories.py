@@ -34,7 +34,7 @@ from skiff.restore.restore_context import RestoreContext
 
 @dataclass(frozen=True)
 class Options:
-    snapshot: str = ""
+    backup_id: str = ""
     #: Another [NODE:]DIRECTORY, and another node for the same directories.
     target: str = ""
     node: str = ""
@@ -103,7 +103,7 @@ def _restore_here(
 
 @dataclass(frozen=True)
 class DirectoryRestore:
-    """`skiff restore --host-path`. For this host's directories, the node need not be running."""
+    """`skiff restore directory`. For this host's directories, the node need not be running."""
 
     layout: Layout
     backups: Backups
@@ -119,8 +119,8 @@ class DirectoryRestore:
         own = settings.require(layout).node_name
         locations = list(dict.fromkeys(host_paths.parse(path, own) for path in paths))
         if len({location.node for location in locations}) > 1 or (options.target and len(locations) > 1):
-            raise CommandError("--host-path: pass the directories of one node, and only one with --as")
-        manifest, entries = saved_volumes.find(layout, backups, list(map(str, locations)), options.snapshot, report)
+            raise CommandError("pass the directories of one node, and only one with --as")
+        manifest, entries = saved_volumes.find(layout, backups, list(map(str, locations)), options.backup_id, report)
         node = options.node or locations[0].node
         targets = [host_paths.parse(options.target or location.path, node) for location in locations]
         pairs = zip(entries, targets, strict=True)

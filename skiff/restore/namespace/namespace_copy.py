@@ -1,4 +1,4 @@
-"""Plans `skiff restore --namespace --as`, so that the copy does not act on its original. Pure.
+"""Plans `skiff restore namespace --as`, so that the copy does not act on its original. Pure.
 
 An object that could do so is created stopped if it has such a state, and left out otherwise. Helm's revisions are never
 copied: their manifests and hooks were rendered for the original, and only the chart can render them for the copy.

@@ -170,7 +170,7 @@ def select_claim(objects: Sequence[SavedObject], name: str) -> list[SavedObject]
     if claim is None or volume is None or not is_local_path_volume(volume.body):
         raise CommandError(
             f"this backup has no PVC {objects[0].name}/{name} with a `standard` volume; "
-            "pass an older --snapshot from `skiff backup list --repository ...`"
+            "pass an older --backup from `skiff backup list --repository ...`"
         )
     claim.body["metadata"].pop("ownerReferences", None)
     return [objects[0], volume, claim]

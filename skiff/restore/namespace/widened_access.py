@@ -1,7 +1,7 @@
 """Finds the objects of a backup that would give back access which has been withdrawn since. Pure.
 
 Deleting a token or a RoleBinding, or narrowing an allow-list, is how an owner responds to an incident. So is a restore.
-`skiff restore --namespace` and `skiff rollback` therefore write such objects only if --include names them.
+`skiff restore namespace` and `skiff rollback` therefore write such objects only if --include names them.
 
 Only what the cluster and its proxies enforce counts. An application's own Secrets and settings belong to its data.
 """

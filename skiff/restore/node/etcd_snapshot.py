@@ -1,4 +1,4 @@
-"""Lets `skiff restore` take a file of `etcdctl snapshot save`, which has neither keys nor settings."""
+"""Lets `skiff restore cluster` take a file of `etcdctl snapshot save`, which has neither keys nor settings."""
 
 import asyncio
 import shutil

@@ -1,4 +1,4 @@
-"""Brings back the volumes of `skiff restore --namespace`, `--pvc` or `--node`, on whichever nodes they are."""
+"""Brings back the volumes of `skiff restore namespace`, `pvc` or `volumes --node`, on whichever nodes they are."""
 
 import asyncio
 import dataclasses
@@ -82,7 +82,7 @@ def restore_volumes(context: RestoreContext) -> None:
 
 
 async def restore_exactly(context: RestoreContext, cluster: Cluster, start: StartTransfer | None = None) -> None:
-    """Gives all of `context.cluster_volumes` the data of --snapshot, or raises CommandError."""
+    """Gives all of `context.cluster_volumes` the data of --backup, or raises CommandError."""
     restore = _ClaimRestore(cluster, context)
     targets = await restore.locate_all()
     await asyncio.to_thread(_plan, context, targets)
@@ -108,7 +108,7 @@ def _plan(context: RestoreContext, targets: Sequence[_Target]) -> None:
                 excluded = choice.chosen.excluded
                 note = exclusions.describe_restore(excluded, target.present is not None)
                 if WHOLE_VOLUME in excluded and context.options.claim and (target.present or target.is_renamed):
-                    raise CommandError(f"PVC {target.claim} is excluded from {choice}; pass an older --snapshot")
+                    raise CommandError(f"PVC {target.claim} is excluded from {choice}; pass an older --backup")
                 context.report(f"PVC {target.volume.claim}: {choice}{note}")
                 is_kept = choice.chosen == target.present or (target.present and WHOLE_VOLUME in excluded)
                 target.chosen = None if is_kept else choice.chosen
@@ -172,7 +172,7 @@ def _check_groups(context: RestoreContext, targets: Sequence[_Target]) -> list[s
             if entry.group == group and entry.name in chosen and chosen[entry.name][1].name != copy.name:
                 doubts.append(
                     f"PVC {claim} belongs with PVC {entry.claim}, but they would come from different backups. Pass "
-                    f"`--snapshot {copy.short_name}` for both, or accept that with `{use_flag(claim, copy.short_name)}`"
+                    f"`--backup {copy.short_name}` for both, or accept that with `{use_flag(claim, copy.short_name)}`"
                 )
     return doubts
 
@@ -364,7 +364,7 @@ class _ClaimRestore:
         assert manifest is not None
         try:
             if not manifest.node(name).worker:  # its part has the cluster's keys
-                raise CommandError("run `skiff restore --volumes-only --keep-volumes` on that control-plane node")
+                raise CommandError("run `skiff restore volumes --keep-volumes` on that control-plane node")
             async with serve_part(self._cluster, backups, manifest, name, name) as (agent, access):
                 await agent.call(NodeRestores.restore_images, access, manifest.node(name).snapshot)
         except (CommandError, OSError) as error:

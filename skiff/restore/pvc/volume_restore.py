@@ -1,4 +1,4 @@
-"""Coordinates a VolumeRestore with the phases of `skiff restore --pvc`.
+"""Coordinates a VolumeRestore with the phases of `skiff restore pvc`.
 
 Only its VolumeTransfer changes data. So that object's phase says whether anything was restored, also after a crash.
 """
@@ -141,7 +141,7 @@ class _Restore:
         spec, cluster = self._spec, self._cluster
         await self._check_target()
         options = RestoreOptions(
-            snapshot=spec.backup,
+            backup_id=spec.backup,
             namespace=spec.namespace,
             claim=spec.claimName,
             new_name=self._target if spec.newName else "",
@@ -177,7 +177,7 @@ class _Restore:
         elif await self._cluster.find(f"/api/v1/namespaces/{spec.namespace}/persistentvolumeclaims/{spec.newName}"):
             raise CommandError(f"PVC {self._target} exists already; choose another name")
         elif spec.newName == spec.claimName:
-            command = shell_command("skiff restore --pvc", self._source)
+            command = shell_command("skiff restore pvc", self._source)
             raise CommandError(
                 f"a node's trash may have newer data of this PVC; choose another name, or run `{command}`"
             )
@@ -245,7 +245,7 @@ def _read_objects(context: RestoreContext) -> None:
     layout = context.layout
     manifest, node = restore_source.select(context)
     if manifest.clusterId != cluster_id_of(layout):
-        raise CommandError(f"backup {manifest.short_id} belongs to another cluster; use `skiff restore --pvc` for that")
+        raise CommandError(f"backup {manifest.short_id} belongs to another cluster; use `skiff restore pvc` for that")
     with (
         file_lock(layout.locks / "volume-restore.lock", on_wait=lambda: context.report("waiting for another restore")),
         restore_source.unpacked_datastore(context, manifest, node, "volume-restore"),

@@ -68,7 +68,7 @@ class Request:
         flags += [f"--skip-volume={name}" for name in options.skip_volumes]
         flags += [f"--include={name}" for name in options.include]
         flags += [*(f"--host-path={name}" for name in self.host_paths), *["--sync-paused"] * self.is_sync_paused]
-        return shell_command("skiff rollback -n", options.namespace, f"--snapshot={backup}", *flags)
+        return shell_command("skiff rollback -n", options.namespace, f"--backup={backup}", *flags)
 
 
 def _how_to_start(step: Step) -> str:
@@ -114,7 +114,7 @@ class Rollback:
         pod_quota.show_jobs_as_before(stored, progress_in(stored))
         selected = namespace_restore.select([obj.copy() for obj in stored], self._namespace)  # they are edited below
         if field(await cluster.find(f"/api/v1/namespaces/{self._namespace}"), "status.phase") != "Active":
-            command = shell_command("skiff restore -n", self._namespace)
+            command = shell_command("skiff restore namespace", self._namespace)
             raise CommandError(f"namespace {self._namespace} is gone or being deleted; `{command}` brings it back")
         self._saved, self.obstacles = await served_versions.convert(selected, self.lines.append, cluster.client)
         live = await self._read_after_deletions()

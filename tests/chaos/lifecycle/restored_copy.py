@@ -48,7 +48,7 @@ class RestoredCopy:
         self._api = api
 
     def restore(self, *source: str) -> None:
-        _run(self.host, self._skiff, "restore", *source)
+        _run(self.host, self._skiff, "restore", "cluster", *source)
 
     def declare_off(self, others: Sequence[LifecycleHost]) -> None:
         """Ends the copy's wait for these nodes, during which it starts no pod on a volume."""

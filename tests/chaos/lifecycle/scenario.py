@@ -413,9 +413,9 @@ class Scenario:
                 self._up(worker)
 
     def _restore(self, node: Node, source: tuple[str, ...], datastore: bool = True) -> None:
-        command = ["restore", *source, "--yes"]
+        command = ["restore", "cluster", *source, "--yes"] if datastore else ["restore", "volumes", *source]
         if source == REPOSITORY:
-            command += ["--overwrite-volumes"] if datastore else ["--overwrite-volumes", "--volumes-only"]
+            command += ["--overwrite-volumes"]
         completed = self._attempt(node, *command)
         node.running = False
         node.has_restored_keys |= datastore and "keys" in node.destroyed
@@ -520,8 +520,8 @@ class Scenario:
             raise ViolationError(f"the advice leads in a circle: {error}")
         if "mount" in error.lower() and len(node.host.system.mounted) < len(node.host.system.disks):
             node.host.system.mount_disks()
-        elif "`skiff restore --resume`" in error and node.has_restored_keys:
-            self._succeed(node, "restore", "--resume")
+        elif "`skiff restore activate`" in error and node.has_restored_keys:
+            self._succeed(node, "restore", "activate")
         elif "restore" in named and "volumes" in node.destroyed and command[0] != "restore":
             if "join" in named and "etcd" in node.destroyed and not single:
                 self._join(node)

@@ -177,14 +177,14 @@ class StorageScenario(Scenario):
         since = self._back_up_cluster(node)
         with self._rolling_back(since, VOLUMES):
             self._delete_namespace()
-            self._succeed(node, "restore", f"--namespace={NAMESPACE}", "--overwrite-volumes")
+            self._succeed(node, "restore", "namespace", NAMESPACE, "--overwrite-volumes")
 
     def undelete_namespace(self, node: Node) -> None:
         """The volumes are retained or still in the trash, so the restore may lose nothing."""
         self._back_up_cluster(node)
         self._delete_namespace()
         retained = ["--keep-volumes"] if self._volumes() else []  # see `_undeleted`
-        self._succeed(node, "restore", f"--namespace={NAMESPACE}", *retained)
+        self._succeed(node, "restore", "namespace", NAMESPACE, *retained)
 
     def damage_repository(self, node: Node) -> None:
         """A bit flips in each pack of file data. The next backup must say so, and must itself be restorable."""
@@ -299,7 +299,7 @@ class StorageScenario(Scenario):
 
     def _restore_claim(self, node: Node, since: float) -> None:
         with self._rolling_back(since, ["a"]):
-            self._succeed(node, "restore", f"--pvc={CLAIM}", "--overwrite-volumes")
+            self._succeed(node, "restore", "pvc", CLAIM, "--overwrite-volumes")
 
     @contextlib.contextmanager
     def _rolling_back(self, since: float, volumes: Sequence[str]) -> Iterator[None]:

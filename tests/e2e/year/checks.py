@@ -128,7 +128,7 @@ def backup_contents(site: AgingCluster) -> str:
     def check(backup: Backup, application: Application) -> int:
         with tempfile.TemporaryDirectory(dir=site.nas) as scratch:
             archive, copy = Path(scratch, "volume.tar"), Path(scratch, "volume")
-            site.server.sh(f"skiff backup extract {application.volume} / - --snapshot={backup.id} > {archive}")
+            site.server.sh(f"skiff backup extract {application.volume} / - --backup={backup.id} > {archive}")
             copy.mkdir()
             site.laptop.run("tar", "--extract", "--touch", "--file", archive, "--directory", copy)
             found = application.read_copy(copy)

@@ -86,10 +86,10 @@ def recover_file(site: AgingCluster, backup_index: int) -> str:
     with pytest.raises(AssertionError, match="photos has lost 1 of"):
         checks.live_data(site)
     assert backup.id[:8] in skiff(site.server, "backup", "list")
-    assert photo.key in skiff(site.server, "backup", "files", PHOTOS.volume, f"--snapshot={backup.id}")
+    assert photo.key in skiff(site.server, "backup", "files", PHOTOS.volume, f"--backup={backup.id}")
     site.server.sh(f"""
         cd "$(mktemp -d)"
-        skiff backup extract {PHOTOS.volume} {photo.key} --snapshot {backup.id}
+        skiff backup extract {PHOTOS.volume} {photo.key} --backup {backup.id}
         kubectl exec -i -n photos deploy/app -- dd of=/data/{photo.key} conv=fsync < {photo.key}
     """)
     assert site.read(PHOTOS)[photo.key] == photo.digest
@@ -173,7 +173,7 @@ def _check_release(site: AgingCluster) -> None:
 def roll_back(site: AgingCluster) -> str:
     """Follows docs/runbook-failed-upgrade.md."""
     [backup] = [backup for backup in site.state.backups if backup.id == site.state.rollback_target]
-    skiff(site.server, "rollback", "-n", WIKI.name, f"--snapshot={backup.id}", "--yes")
+    skiff(site.server, "rollback", "-n", WIKI.name, f"--backup={backup.id}", "--yes")
     checks.record_backups(site)
     found = site.read(WIKI)
     site.ledger.check(WIKI.name, found, backup.start, backup.end)
@@ -227,9 +227,10 @@ def restore_on_new_host(site: AgingCluster) -> str:
         site.destroy(name)
     site.switch_on("new-server")
     site.server.write(PASSWORD_FILE, PASSWORD, "0600")
-    output = skiff(site.server, "restore", *site.repository_flags, code=3)  # it writes to no host directory unasked
+    # It writes to no host directory unasked.
+    output = skiff(site.server, "restore", "cluster", *site.repository_flags, code=3)
     assert f"backup {site.state.backups[-1].id}" in output
-    command = suggested(output.replace("=FILE", f"={PASSWORD_FILE}"), "restore --snapshot")
+    command = suggested(output.replace("=FILE", f"={PASSWORD_FILE}"), "restore directory")
     skiff(site.server, *command, "--yes")
     return "it takes the newest backup, and prints the command for the bind mount"
 
@@ -238,7 +239,7 @@ def start_new_host(site: AgingCluster) -> str:
     skiff(site.server, "up")
     skiff(site.server, "install")
     site.copy_kubeconfig()
-    skiff(site.server, "restore", "--resume")
+    skiff(site.server, "restore", "activate")
     skiff(site.server, "volumes", "failover", "new-worker", "--yes")
     result = checks.live_data(site)
     skiff(site.server, "node", "remove", "new-worker")

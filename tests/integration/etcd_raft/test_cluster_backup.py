@@ -151,7 +151,7 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
     assert "a backup needs the running cluster" in rejected.output
     assert sorted(path.name for path in tmp_path.iterdir()) == ["first", "log", "saved"]
 
-    done = skiff("restore", file, "--state-dir", second.state, "--node-ip", "127.0.0.2")
+    done = skiff("restore", "cluster", file, "--state-dir", second.state, "--node-ip", "127.0.0.2")
     assert done.exit_code == 0, done.output
     assert "newer than the backup keep their data" in done.output
     restored = settings.load(second.settings)
@@ -176,7 +176,7 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
     assert {key: restored_values[key] for key in VALUES} == VALUES
     # The revision must jump, so that clients notice the restore and read everything again.
     assert result.revision > seen + 1_000_000
-    done = skiff("restore", file, "--state-dir", second.state, "--node-ip", "127.0.0.2", "--yes")
+    done = skiff("restore", "cluster", file, "--state-dir", second.state, "--node-ip", "127.0.0.2", "--yes")
     assert done.exit_code == 0, done.output
     with running(second):
         assert query_datastore(second, EtcdClient.revision) > seen_later, (

@@ -1,4 +1,4 @@
-"""The fixture of the tests of `skiff restore --namespace` and `skiff rollback`."""
+"""The fixture of the tests of `skiff restore namespace` and `skiff rollback`."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""`skiff restore --namespace` only succeeds if what ran at the backup runs again."""
+"""`skiff restore namespace` only succeeds if what ran at the backup runs again."""
 
 import json
 import re

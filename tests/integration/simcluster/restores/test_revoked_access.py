@@ -1,4 +1,4 @@
-"""Neither `skiff restore --namespace` nor `skiff rollback` gives back access that was withdrawn after the backup.
+"""Neither `skiff restore namespace` nor `skiff rollback` gives back access that was withdrawn after the backup.
 
 The apiserver decides whether a permission works.
 """
@@ -74,7 +74,7 @@ def test_a_deleted_join_token_stays_deleted(site: Site) -> None:
     site.cluster.apply(obj("Secret", name, metadata, type="bootstrap.kubernetes.io/token", stringData=data))
     site.back_up()
     site.cluster.delete(f"secret/{name}", namespace="kube-system")
-    assert f"secrets/{name}: it is a token" in site.run("skiff restore -n kube-system", 3)
+    assert f"secrets/{name}: it is a token" in site.run("skiff restore namespace kube-system", 3)
     assert not site.cluster.get(f"secret/{name}", namespace="kube-system")
 
 
@@ -106,7 +106,7 @@ def test_an_interrupted_restore_does_not_vouch_for_another_backup(site: Site) ->
     site.back_up()
     site.delete_namespace()
     kill_restore_after(site, "/namespaces")
-    site.restore(f"--snapshot={site.backups[0].id}", 3)
+    site.restore(f"--backup={site.backups[0].id}", 3)
     assert not may_read_secrets(site)
 
 

@@ -65,10 +65,10 @@ def test_wrong_names_change_nothing(site: Site) -> None:
     site.cluster.apply(obj("Namespace", "newer"))
     site.cluster.recorded_requests()
     assert "has no volume shop/typo" in site.roll_back("--skip-volume=shop/typo", 1)
-    assert "abcdef" in site.run("skiff rollback -n shop --snapshot=abcdef", 1)
+    assert "abcdef" in site.run("skiff rollback -n shop --backup=abcdef", 1)
     assert site.backups[0].id in site.run("skiff rollback -n shop", 2)
     for name in ("newer", "typo"):
-        assert "backup has no namespace" in site.run(f"skiff rollback -n {name} --snapshot={site.backups[0].id}", 1)
+        assert "backup has no namespace" in site.run(f"skiff rollback -n {name} --backup={site.backups[0].id}", 1)
     assert not any(request.changed for request in site.cluster.recorded_requests())
 
 

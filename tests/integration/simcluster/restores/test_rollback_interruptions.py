@@ -158,7 +158,7 @@ def test_its_own_changes_are_not_taken_for_another_upgrade(site: Site) -> None:
     assert rollback_progress.WAKE_UP in site.get("statefulset/db")["metadata"]["annotations"]
     announced = {"annotations": {ANNOUNCING_NODE_ANNOTATION: "node-1"}}  # as by a controller
     site.cluster.patch("service/web", {"metadata": announced})
-    [undo] = re.findall(r"--snapshot=(\w+)` undoes this", site.roll_back())
+    [undo] = re.findall(r"--backup=(\w+)` undoes this", site.roll_back())
     assert [backup.volumes[0].snapshot for backup in site.backups if backup.id == undo] == ["schema 2"]
     assert not site.get("statefulset/db")["metadata"].get("annotations")
 
@@ -174,5 +174,5 @@ def test_a_backup_from_the_middle_of_a_rollback_is_not_taken_unasked(site: Site)
     assert target in site.roll_back(backup=2, code=1)
     site.delete_namespace()
     assert target in site.restore(code=1)
-    site.restore(f"--snapshot={target}")
+    site.restore(f"--backup={target}")
     assert site.running() == ["web:1"]

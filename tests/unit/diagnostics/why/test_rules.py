@@ -306,7 +306,7 @@ def test_a_missing_volume_explains_why_a_lost_container_does_not_restart() -> No
     failed = event("FailedMount", 'volume "v" : path "/data/v" does not exist')
     assert cause(lost, failed).startswith("the volume's directory /data/v is missing on node n1; ")
     failed = event("FailedMount", "rpc error: desc = the data of volume pvc-1 are missing on this node")
-    assert "skiff restore --pvc" in cause(lost, failed)
+    assert "skiff restore pvc" in cause(lost, failed)
 
 
 CRASH_LOGS = yaml.safe_load(Path(__file__).with_name("crash_logs.yaml").read_text())

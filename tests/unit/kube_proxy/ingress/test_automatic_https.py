@@ -162,7 +162,7 @@ async def test_a_suspended_copy_orders_nothing(tenants: Tenants, acme: AcmeHarne
     tenants.ingress("a/shop", "shop.com")
     await acme.run()
     assert not ca.orders
-    assert "skiff restore --resume" in acme.events[-1]
+    assert "skiff restore activate" in acme.events[-1]
     tenants.settings(acmeEmail="a@b.com")
     await acme.run()
     assert len(ca.orders) == 1

@@ -56,7 +56,7 @@ def spare(node: Layout) -> Path:
 
 
 def test_a_new_host_gets_the_files_without_the_old_hosts_keys(old: Layout, new: Layout) -> None:
-    assert "commented out: node-ip, server" in skiff(new, "restore", back_up(old)).output
+    assert "commented out: node-ip, server" in skiff(new, "restore", "cluster", back_up(old)).output
     expected = "# ours\n# node-ip:\n#   127.0.0.1\nacme-email: a@example.com\n# server: https://192.0.2.1:6443\n"
     assert new.config_file.read_text() == expected
     assert settings.require(new).config_keys == ("acme-email",)
@@ -76,11 +76,11 @@ def test_in_place_newer_files_and_deletions_stay(old: Layout) -> None:
     (old.default_manifests / "app.yaml").write_text("newer")
     (old.default_manifests / "app.yaml.skip").unlink()
     newer = contents(old.default_manifests)
-    skiff(old, "restore", file, "--yes")
+    skiff(old, "restore", "cluster", file, "--yes")
     assert not old.config_file.exists()
     assert (contents(old.default_manifests), contents(spare(old) / "manifests")) == (newer, saved)
     shutil.rmtree(old.default_manifests)
-    skiff(old, "restore", file, "--yes")
+    skiff(old, "restore", "cluster", file, "--yes")
     assert contents(old.default_manifests) == saved
 
 
@@ -91,7 +91,7 @@ def test_without_its_file_no_setting_is_reset_later(old: Layout, new: Layout, ca
         old.config_file.unlink()
     else:
         write_private((old if case == "not applied" else new).config_file, b"history: 1h")
-    skiff(new, "restore", back_up(old))
+    skiff(new, "restore", "cluster", back_up(old))
     assert contents(new.state).get(Path("config.yaml")) == (b"history: 1h" if case == "the host has one" else None)
     assert (settings.require(new).config_keys, settings.require(new).acme_email) == ((), "a@example.com")
 
@@ -100,7 +100,7 @@ def test_nothing_is_written_to_paths_that_the_backup_names(old: Layout, new: Lay
     change(old, manifests_dir=str(old.default_manifests))
     file = back_up(old)
     shutil.rmtree(old.state)
-    skiff(new, "restore", file)
+    skiff(new, "restore", "cluster", file)
     assert not old.state.exists()
     assert (new.default_manifests / "app.yaml").exists()
     assert settings.require(new).manifests_dir == ""

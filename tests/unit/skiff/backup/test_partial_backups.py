@@ -50,7 +50,7 @@ def test_an_exclusion_that_cannot_stay_fails_only_the_volumes_of_its_pod(node: F
     cache.unlink()
     cache.mkdir()
     node.write("new")
-    assert "cache/ cannot stay" in node.skiff("restore --volumes-only --overwrite-volumes", 3)
+    assert "cache/ cannot stay" in node.skiff("restore volumes --overwrite-volumes", 3)
     assert node.read() == ["new", "new", "saved"]
 
 

@@ -52,7 +52,7 @@ def test_a_shared_snapshot_outlasts_the_backup_that_made_it(node: FakeNode) -> N
     assert uploaded_by_next_backup(node) == uploaded_by_next_backup(node) == set()
     assert len(node.backups) == 1
     node.write("lost")
-    node.skiff("restore --volumes-only --overwrite-volumes")
+    node.skiff("restore volumes --overwrite-volumes")
     assert node.read() == ["saved"] * 3
     assert uploaded_by_next_backup(node) == set(node.claims)
     assert not any(node.restic.is_complete([snapshot]) for snapshot in first.values())

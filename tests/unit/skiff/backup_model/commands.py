@@ -181,7 +181,7 @@ def open_backup(cluster: SimulatedCluster, backups: Backups, options: RestoreOpt
 
 
 async def plan_restore(cluster: SimulatedCluster, backups: Backups, claim: str, **flags: Any) -> Plan:
-    """`skiff restore --pvc`. Raises CommandError."""
+    """`skiff restore pvc`. Raises CommandError."""
     namespace, name = claim.split("/")
     context, objects = open_backup(cluster, backups, RestoreOptions(namespace=namespace, claim=name, **flags))
     saved = [body for path, body in objects.items() if path.startswith(VOLUMES) and str(Volume(body).claim) == claim]

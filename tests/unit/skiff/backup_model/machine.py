@@ -306,7 +306,7 @@ class BackupMachine(RuleBasedStateMachine):
     def restore_datastore(self, pick: int) -> None:
         """The schedules carry over. The owner keeps what the nodes have, and deletes volumes that the API lacks."""
         cluster, backup = self.cluster, self.whole_backups()[~pick % len(self.whole_backups())]
-        _, objects = commands.open_backup(cluster, self.open(), RestoreOptions(snapshot=backup.id))
+        _, objects = commands.open_backup(cluster, self.open(), RestoreOptions(backup_id=backup.id))
         carried = {path: body for path, body in cluster.client.objects.items() if path.startswith(SCHEDULES)}
         cluster.client.objects = objects | carried
         assert {volume.name: claim for claim, volume in cluster.bound().items()} == backup.claims
@@ -468,7 +468,7 @@ class BackupMachine(RuleBasedStateMachine):
         self.back_up(target.repository, False, {}, namespace="shop")
         backups = self.open()
         for copy in target.copies:
-            self.execute(self.run(commands.plan_restore(self.cluster, backups, copy.claim, snapshot=copy.name)), copy)
+            self.execute(self.run(commands.plan_restore(self.cluster, backups, copy.claim, backup_id=copy.name)), copy)
 
     def execute(self, plan: Plan, wanted: Copy) -> None:
         generation, branch = self.cluster.data[plan.volume].generation, self.cluster.data[plan.volume].branch
@@ -495,7 +495,7 @@ class BackupMachine(RuleBasedStateMachine):
             self.default_restore(backups, claim)
         for copy in (copy for backup in self.retained for copy in backup.copies):
             chosen = self.run(
-                commands.plan_restore(self.cluster, backups, copy.claim, snapshot=copy.name)
+                commands.plan_restore(self.cluster, backups, copy.claim, backup_id=copy.name)
             ).choice.chosen
             content = self.cluster.extract(backups, chosen.name, chosen.volumes[0])
             assert content == copy.content, f"restored other data than {copy}: {content}"

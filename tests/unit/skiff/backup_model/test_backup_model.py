@@ -47,10 +47,10 @@ def ignore_backups_of_old_generations(patches: pytest.MonkeyPatch) -> None:
 
     def choose_recent(context: Any, target: Any) -> recovery_choice.Choice | None:
         choice, oldest = choose(context, target), target.volume.record.generation - transfer.MAX_HISTORY
-        if choice and context.options.snapshot and choice.chosen.generation < oldest:
+        if choice and context.options.backup_id and choice.chosen.generation < oldest:
             for copy in choice.newer:
                 if copy.entries and not copy.unavailable and copy.generation >= oldest:
-                    return choose(replace(context, options=replace(context.options, snapshot=copy.name)), target)
+                    return choose(replace(context, options=replace(context.options, backup_id=copy.name)), target)
         return choice
 
     patches.setattr(claim_restore, "_choose", choose_recent)

@@ -40,7 +40,7 @@ def test_a_missing_dockerfile(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    ["restore --pvc", "restore --namespace", "kubeconfig revoke --user", "volumes migrate --from"],
+    ["restore pvc a/b --backup", "restore volumes --namespace", "kubeconfig revoke --user", "volumes migrate --from"],
 )
 def test_a_second_value_is_not_silently_dropped(command: str, tmp_path: Path) -> None:
     *words, option = command.split()
@@ -51,7 +51,7 @@ def test_ordinary_users_learn_whether_there_is_a_cluster(tmp_path: Path, monkeyp
     monkeypatch.setattr(os, "access", lambda _path, mode: mode == os.X_OK)  # as /var/lib does for them
     missing = tmp_path / "skiff"
     assert f"there is no cluster in {missing}; `skiff up` creates one" in said("status", f"--state-dir={missing}")
-    assert f"creating {missing} needs root; run `sudo" in said("restore", __file__, f"--state-dir={missing}")
+    assert f"creating {missing} needs root; run `sudo" in said("restore", "cluster", __file__, f"--state-dir={missing}")
     assert f"the cluster in {tmp_path} belongs to root; run `sudo" in said("status", f"--state-dir={tmp_path}")
 
 

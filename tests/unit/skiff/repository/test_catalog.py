@@ -35,7 +35,7 @@ def test_tags_describe_a_backup_and_other_snapshots_are_ignored() -> None:
 @pytest.mark.parametrize("newer", [manifest(2, clusterId="other"), manifest(2, defects=["empty"])])
 def test_a_doubtful_backup_is_not_chosen_by_default(newer: Manifest) -> None:
     assert recovery_choice.choose_backup([manifest(2), manifest(1, time=9e10)]).sequence == 2
-    with pytest.raises(CommandError, match="--snapshot"):
+    with pytest.raises(CommandError, match="--backup"):
         recovery_choice.choose_backup([manifest(1), newer])
 
 

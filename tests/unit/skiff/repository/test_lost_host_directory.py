@@ -86,12 +86,12 @@ def test_a_namespace_does_not_start_on_an_emptied_directory(way_out: str, monkey
     context = Mock(options=RestoreOptions(namespace="shop"), manifest=backups[1], objects=pods, stored_objects=pods)
     context.backups.list.return_value = backups
     context.has_host_files.return_value = False
-    with pytest.raises(CommandError, match=r"nothing was restored.*--snapshot=bbbb1 .*--host-path=a:/srv/photos"):
+    with pytest.raises(CommandError, match=r"nothing was restored.*directory a:/srv/photos --backup=bbbb1 "):
         namespace_phases._check_other_storage(context)
     context.has_host_files.return_value = way_out == "files"
     context.options = RestoreOptions(
         namespace="shop",
-        snapshot="bbbb2" if way_out == "snapshot" else "",
+        backup_id="bbbb2" if way_out == "snapshot" else "",
         skip_volumes=["a:/srv/photos"] if way_out == "skip" else [],
     )
     namespace_phases._check_other_storage(context)

@@ -266,8 +266,8 @@ def test_a_backup_can_be_read_without_the_api(site: Site, monkeypatch: pytest.Mo
         "backup files shop/data",
         "backup extract shop/data / -",
         "backup verify",
-        "restore --volumes-only --overwrite-volumes",
-        "restore --namespace=shop --overwrite-volumes",
+        "restore volumes --overwrite-volumes",
+        "restore namespace shop --overwrite-volumes",
         "scheduled verification",
     ],
 )

@@ -76,7 +76,7 @@ def test_an_extraction_does_not_replace_what_was_created_meanwhile(
 def test_a_rollback_rejects_the_backup_of_another_cluster(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skiff.commands.rollback._read_objects", Mock(side_effect=CommandError("it is accepted")))
     node.back_up()
-    command = f"rollback --namespace=shop --snapshot={node.backups[0].id} --yes"
+    command = f"rollback --namespace=shop --backup={node.backups[0].id} --yes"
     assert "it is accepted" in node.skiff(command, 1)
     node_state.update(node.layout, cluster_id="another")
     assert "belongs to another cluster" in node.skiff(command, 1)
@@ -86,7 +86,7 @@ def test_a_rollback_rejects_the_backup_of_another_cluster(node: FakeNode, monkey
 def test_a_rollback_rejects_the_saved_state_of_another_namespace(node: FakeNode) -> None:
     selection = cluster_backup.Selection("wiki", {}, ())
     saved, _ = asyncio.run(cluster_backup.save_selection(node.cluster, node.access, selection))
-    assert "does not have namespace shop" in node.skiff(f"rollback --namespace=shop --snapshot={saved} --yes", 1)
+    assert "does not have namespace shop" in node.skiff(f"rollback --namespace=shop --backup={saved} --yes", 1)
 
 
 def test_a_rollback_is_planned_again_after_its_prompt(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -104,4 +104,4 @@ def test_a_rollback_is_planned_again_after_its_prompt(node: FakeNode, monkeypatc
     monkeypatch.setattr(Rollback, "plan", plan)
     monkeypatch.setattr(Rollback, "run", AsyncMock(return_value=[]))
     node.back_up()
-    assert "a node has gone down" in node.skiff(f"rollback --namespace=shop --snapshot={node.backups[0].id}", 1)
+    assert "a node has gone down" in node.skiff(f"rollback --namespace=shop --backup={node.backups[0].id}", 1)

@@ -157,7 +157,7 @@ def test_a_damaged_datastore_changes_nothing_and_spares_the_volumes(node: FakeNo
     node.back_up()
     node.write("newest")
     node.restic.errors["/cluster.tar"] = "bad pack"
-    with pytest.raises(CommandError, match=f"Restore --snapshot {node.backups[0].id} instead"):
+    with pytest.raises(CommandError, match=f"Restore --backup {node.backups[0].id} instead"):
         run(node, volumes_only=False)
     assert node.read() == ["newest"] * 3
     assert run(node) == []
@@ -215,7 +215,7 @@ def test_a_flawed_copy_replaces_data_only_on_request(node: FakeNode) -> None:
     with pytest.raises(CommandError, match=f"(?s)unreadable-files.*--use wiki/pages={node.backups[0].id}"):
         run(node)
     assert node.read() == ["new"] * 3
-    [problem] = run(node, snapshot=node.backups[1].id)
+    [problem] = run(node, backup_id=node.backups[1].id)
     assert "wiki/pages is marked" in problem
     assert node.read() == ["new", "new", None]
 
@@ -225,7 +225,7 @@ def test_every_volume_from_a_worker_must_be_of_the_namespace(node: FakeNode, mon
     monkeypatch.setattr(worker_passwords, "check_contents", lambda *_: None)
     node.store.record_claim("pvc-2", node.store.claim("pvc-3"))
     with pytest.raises(CommandError, match="would overwrite this node's PVC wiki/pages"):
-        run(node, namespace="shop", volumes_only=True, snapshot=node.parts[0].id)
+        run(node, namespace="shop", volumes_only=True, backup_id=node.parts[0].id)
     assert node.read() == ["new"] * 3
 
 
@@ -298,7 +298,7 @@ def test_each_advised_copy_can_be_chosen(node: FakeNode) -> None:
     node.restic.errors["/pvc-3/file"] = "I/O error"
     node.back_up()
     node.restic.errors.clear()
-    command = "restore --volumes-only --overwrite-volumes --yes"
+    command = "restore volumes --overwrite-volumes"
     flawed, good = re.findall(r"--use \S+", node.skiff(command, 1))
     node.skiff(f"{command} {good}")
     assert node.read() == ["new", "new", "saved"]
@@ -317,20 +317,18 @@ def test_each_advised_copy_can_be_chosen(node: FakeNode) -> None:
     ],
 )
 def test_a_wrong_choice_changes_nothing(node: FakeNode, flags: str, code: int, message: str) -> None:
-    assert message in node.skiff(f"restore --volumes-only --overwrite-volumes {flags}", code)
+    assert message in node.skiff(f"restore volumes --overwrite-volumes {flags}", code)
     assert node.read() == ["new"] * 3
 
 
 def test_a_vanished_backup_is_not_passed_over(node: FakeNode) -> None:
     node.back_up()
     node.restic.listing.pop()
-    assert "has vanished" in node.skiff("restore --volumes-only --overwrite-volumes", 1)
+    assert "has vanished" in node.skiff("restore volumes --overwrite-volumes", 1)
     assert node.read() == ["new"] * 3
 
 
-@pytest.mark.parametrize(
-    ("flags", "expected"), [("", "newer"), ("--snapshot={}", "saved"), ("--use far/db={}", "saved")]
-)
+@pytest.mark.parametrize(("flags", "expected"), [("", "newer"), ("--backup={}", "saved"), ("--use far/db={}", "saved")])
 def test_the_volumes_of_a_worker_are_restored_from_the_control_plane(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch, flags: str, expected: str
 ) -> None:
@@ -346,7 +344,7 @@ def test_the_volumes_of_a_worker_are_restored_from_the_control_plane(
     shutil.rmtree(file.parent)
     node.back_up()
     node.write("newest")
-    node.skiff(f"restore --volumes-only --node w {flags.format(node.backups[1].id)}")
+    node.skiff(f"restore volumes --node w {flags.format(node.backups[1].id)}")
     assert (file.read_text(), node.read()) == (expected, ["newest"] * 3)
 
 
@@ -364,8 +362,8 @@ def test_no_earlier_entry_of_the_trash_passes_for_a_newer_one(node: FakeNode) ->
 def test_backups_since_a_downgrade_are_not_passed_over(node: FakeNode) -> None:
     node.write_part()
     node.write("newest")
-    command = "restore --volumes-only --overwrite-volumes"
-    newer, older = re.findall(r"`(--snapshot \w+)`", node.skiff(command, 1))
+    command = "restore volumes --overwrite-volumes"
+    newer, older = re.findall(r"`(--backup \w+)`", node.skiff(command, 1))
     for flag, expected in ((older, "saved"), (newer, "new")):
         node.skiff(f"{command} {flag}")
         assert node.read() == [expected] * 3
@@ -388,7 +386,7 @@ def test_an_unreadable_repository_is_not_passed_over_without_the_api(node: FakeN
 
     node.skiff("backup create --repository=rest:nas", RESTIC_PASSWORD="password")
     node.repositories["rest:nas"].snapshots = Mock(side_effect=ResticError("it is down"))
-    with pytest.raises(CommandError, match=f"rest:nas cannot be read.*--snapshot {node.backups[0].id}"):
+    with pytest.raises(CommandError, match=f"rest:nas cannot be read.*--backup {node.backups[0].id}"):
         restore()
     assert node.read() == ["new"] * 3
     node.back_up()
@@ -401,7 +399,7 @@ def test_a_new_host_continues_the_sequence(node: FakeNode, monkeypatch: pytest.M
     shutil.rmtree(node.layout.backup_records)
     monkeypatch.setattr("skiff.restore.node.node_restore.prepare", lambda *_: Mock(config=node.config, messages=[]))
     monkeypatch.setattr("skiff.restore.node.node_restore.plan_file_moves", lambda *_: [])
-    run(node, overwrite=False, volumes_only=False, snapshot=node.backups[0].id)
+    run(node, overwrite=False, volumes_only=False, backup_id=node.backups[0].id)
     assert repository_check.last_sequence(node.layout) == 2
 
 
@@ -474,7 +472,7 @@ def test_the_last_deletion_returns_from_the_trash_after_a_clock_step(node: FakeN
 def test_a_restore_on_the_node_itself_does_not_return_to_a_rejected_backup(node: FakeNode, flags: Any) -> None:
     [good] = Backups([node.restic.access], print).list()
     node.back_up()
-    assert run(node, snapshot=good.id, **flags) == []
+    assert run(node, backup_id=good.id, **flags) == []
     assert VolumeCopies(node.store, "pvc-1").report().branch == Branch(afterBackup=2, backup=good.id)
     node.write("newest")
     assert run(node, **flags) == []

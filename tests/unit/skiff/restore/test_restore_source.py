@@ -56,7 +56,7 @@ def test_whose_part_is_restored(
     restoring: ContextFactory, nodes: Sequence[ManifestNode], flags: dict[str, Any], expected: str
 ) -> None:
     backup = manifest(1, nodes=nodes)
-    assert restore_source.select(restoring(backup, snapshot=backup.id, **flags)) == (backup, expected)
+    assert restore_source.select(restoring(backup, backup_id=backup.id, **flags)) == (backup, expected)
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def test_whose_part_is_restored(
         ((B, C), {}, "no datastore of node a"),
         ((B,), {"node": "c"}, "no datastore of node c"),
         ((B, ManifestNode(name="a", missing="it was down")), {}, "no datastore of node a"),
-        ((WORKER,), {}, "restore its volumes with --pvc"),
+        ((WORKER,), {}, "restore its volumes with `skiff restore pvc`"),
         ((B, C), {"volumes_only": True}, "lacks node a"),
         ((B,), {"volumes_only": True, "node": "c"}, "lacks node c"),
     ],
@@ -75,21 +75,21 @@ def test_neither_another_node_nor_another_backup_is_guessed(
 ) -> None:
     backup = manifest(1, nodes=nodes)
     with pytest.raises(CommandError, match=message):
-        restore_source.select(restoring(backup, manifest(2), snapshot=backup.id, **flags))
+        restore_source.select(restoring(backup, manifest(2), backup_id=backup.id, **flags))
 
 
 def test_the_state_that_a_rollback_saved_restores_only_its_namespace(restoring: ContextFactory) -> None:
     whole, saved = manifest(1), manifest(2, saved_volume(), namespace="shop")
     assert restore_source.select(restoring(whole, saved, namespace="shop", claim="pvc-1"))[0] == whole
-    assert restore_source.select(restoring(whole, saved, namespace="shop", snapshot=saved.id))[0] == saved
+    assert restore_source.select(restoring(whole, saved, namespace="shop", backup_id=saved.id))[0] == saved
     for namespace in ("", "blog"):
         with pytest.raises(CommandError, match="has only the namespace shop"):
-            restore_source.select(restoring(whole, saved, namespace=namespace, snapshot=saved.id))
+            restore_source.select(restoring(whole, saved, namespace=namespace, backup_id=saved.id))
 
 
 def test_a_pvc_is_described_by_the_nearest_datastore_of_its_cluster(restoring: ContextFactory) -> None:
     backups = manifest(1), manifest(5, nodes=(WORKER,)), manifest(6, clusterId="theirs"), manifest(7)
-    context = restoring(*backups, snapshot=backups[1].id, namespace="shop", claim="pvc-1")
+    context = restoring(*backups, backup_id=backups[1].id, namespace="shop", claim="pvc-1")
     assert restore_source.select(context)[0].sequence == 7
 
 
@@ -119,7 +119,7 @@ def test_only_a_newer_whole_backup_that_has_vanished_stops_a_restore(restoring: 
     older, left, newer = (manifest(sequence, repository=str(ACCESS)) for sequence in (1, 2, 3))
     harmless = [older, manifest(4, repository=str(ACCESS), namespace="shop"), manifest(5, repository="/usb")]
     assert restore_source.select(restoring(left, known=harmless))[0] == left
-    with pytest.raises(CommandError, match=f"{newer.id} is missing.*--snapshot {left.id}"):
+    with pytest.raises(CommandError, match=f"{newer.id} is missing.*--backup {left.id}"):
         restore_source.select(restoring(left, known=[newer, *harmless]))
 
 

@@ -19,7 +19,7 @@ from skiff.health import cluster_storage
 from skiff.operations.cluster import Volume
 from tests.unit.skiff.health.test_cluster_storage import NOW, node, volume
 
-RESTORE = "`skiff restore --pvc shop/data`"
+RESTORE = "`skiff restore pvc shop/data`"
 
 
 def node_with(store: LocalPathVolumeStore, ready: str = "True") -> Obj:

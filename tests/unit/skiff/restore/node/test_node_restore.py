@@ -88,7 +88,7 @@ def test_host_directories_are_named_as_not_restored(node: Node, is_new_host: boo
     node.plan = dataclasses.replace(node.plan, is_new_incarnation=is_new_host)
     unsaved, not_restored = node.restore(skip_volumes=["a:/skipped"])
     assert unsaved.startswith("a:/unsaved is not in this backup")
-    assert [word.partition("=a:")[2].rstrip("`") for word in not_restored.split() if "=a:" in word] == missing
+    assert [word.removeprefix("a:") for word in not_restored.split() if word.startswith("a:/")] == missing
     assert any(text.startswith("a:/kept keeps its present files") for text in node.reports) != is_new_host
 
 
@@ -99,7 +99,7 @@ def test_a_resumed_restore_still_names_the_host_directories(node: Node, monkeypa
         with pytest.raises(SystemExit):
             node.restore()
     [problem] = restore_phases.run(node.layout, RestoreOptions(), Mock(), print, Mock())
-    assert "--host-path=a:/photos" in problem
+    assert "restore directory a:/photos" in problem
 
 
 @pytest.mark.parametrize(("overwrite", "expected"), [(True, ["v", "w"]), (False, [])])

@@ -121,7 +121,7 @@ def assert_restored(node: Layout) -> None:
 @pytest.mark.slow
 def test_in_place_keeps_name_and_rotated_keys(node: Layout, saved: Path, template: Path) -> None:
     for _ in range(2):
-        skiff(node, "restore", saved, "--yes")
+        skiff(node, "restore", "cluster", saved, "--yes")
     assert_restored(node)
     assert settings.require(node).node_name == "a"
     assert (node.pki / "ca.key").read_bytes() == (template / "pki/ca.key").read_bytes()
@@ -132,7 +132,7 @@ def test_a_retired_ca_does_not_come_back_if_the_cluster_id_is_unknown(node: Layo
     node.node_state.write_text("{}")
     (node.pki / "retired.json").write_text(f'["{spki_hash((saved.parent / "pki/ca.crt").read_bytes())}"]')
     before = (node.pki / "ca.key").read_bytes()
-    skiff(node, "restore", saved, "--yes")
+    skiff(node, "restore", "cluster", saved, "--yes")
     assert (node.pki / "ca.key").read_bytes() == before
 
 
@@ -140,7 +140,7 @@ def test_a_retired_ca_does_not_come_back_if_the_cluster_id_is_unknown(node: Layo
 def test_damaged_or_foreign_keys_are_moved_aside(node: Layout, saved: Path, damaged: str) -> None:
     (node.state / damaged).write_text("{}")
     before, own_keys = contents(node.pki), encryption_keys(node.state)
-    skiff(node, "restore", saved, "--yes")
+    skiff(node, "restore", "cluster", saved, "--yes")
     assert_restored(node)
     if damaged == "node.json":  # the backup is of another cluster, which may be running
         assert (saved.parent / "pki/ca.crt").read_text() == (node.pki / settings.INHERITED_CAS).read_text()
@@ -153,9 +153,9 @@ def test_damaged_or_foreign_keys_are_moved_aside(node: Layout, saved: Path, dama
 
 
 def test_a_node_that_has_lost_its_keys_is_told_to_revoke_again(node: Layout, saved: Path) -> None:
-    assert "rotate-ca" not in skiff(node, "restore", saved, "--yes").output
+    assert "rotate-ca" not in skiff(node, "restore", "cluster", saved, "--yes").output
     shutil.rmtree(node.pki)
-    assert "rotate-ca" in skiff(node, "restore", saved, "--yes").output
+    assert "rotate-ca" in skiff(node, "restore", "cluster", saved, "--yes").output
 
 
 def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volume: str) -> list[str]:
@@ -179,8 +179,8 @@ def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volum
     write_private(node.state / "password", f"skiff-worker:{owner}:{'0' * 64}".encode())
     return [
         "restore",
-        "--volumes-only",
-        "--snapshot=1111",
+        "volumes",
+        "--backup=1111",
         "--repository=/unused",
         f"--password-file={node.state}/password",
     ]
@@ -214,13 +214,13 @@ def test_damaged_settings_and_deleted_volumes_come_back(node: Layout, saved: Pat
     node.settings.write_text("{")
     (node.default_volumes / ".trash").mkdir()
     (node.default_volumes / "pvc-1").rename(node.default_volumes / ".trash/1.deleted.pvc-1")
-    skiff(node, "restore", saved, "--yes")
+    skiff(node, "restore", "cluster", saved, "--yes")
     assert_restored(node)
 
 
 def test_nothing_changes_without_confirmation(node: Layout, saved: Path, template: Path) -> None:
-    assert "pass --yes" in skiff(node, "restore", saved, code=1).output
-    assert "name is empty" in skiff(node, "restore", saved, "--yes", "--namespace=", code=2).output
+    assert "pass --yes" in skiff(node, "restore", "cluster", saved, code=1).output
+    assert "not a valid namespace" in skiff(node, "restore", "namespace", "", f"--file={saved}", code=2).output
     assert contents(node.state) == contents(template)
 
 
@@ -229,15 +229,15 @@ def test_a_copy_does_not_expire_the_originals_backup_files(node: Layout, tmp_pat
     schedule = BackupSchedule(folder="/mnt/nas", node="a", every_seconds=600, keep=2)
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), backups=schedule))
     file, copy = back_up(node), Layout.of(tmp_path / "copy")
-    assert "`skiff backup schedule files /mnt/nas`" in skiff(copy, "restore", file).output
+    assert "`skiff backup schedule files /mnt/nas`" in skiff(copy, "restore", "cluster", file).output
     assert settings.require(copy).backups == msgspec.structs.replace(schedule, folder="")
-    skiff(node, "restore", file, "--yes")
+    skiff(node, "restore", "cluster", file, "--yes")
     assert settings.require(node).backups == schedule
 
 
 def test_a_new_disk_is_accepted(tmp_path: Path, saved: Path) -> None:
     (tmp_path / "lost+found").mkdir()
-    assert "1 of 1 PersistentVolumes have no data" in skiff(Layout.of(tmp_path), "restore", saved).output
+    assert "1 of 1 PersistentVolumes have no data" in skiff(Layout.of(tmp_path), "restore", "cluster", saved).output
     assert (tmp_path / "etcd" / WAL).read_text() == "datastore of b"
 
 
@@ -247,8 +247,8 @@ def test_other_control_plane_nodes_must_be_down(node: Layout, saved: Path) -> No
         settings.save(
             node.settings, msgspec.structs.replace(settings.require(node), ports=ports, store_members=members)
         )
-        assert "run `skiff down` on all other" in skiff(node, "restore", saved, "--yes", code=1).output
-    skiff(node, "restore", saved, "--yes")
+        assert "run `skiff down` on all other" in skiff(node, "restore", "cluster", saved, "--yes", code=1).output
+    skiff(node, "restore", "cluster", saved, "--yes")
     assert settings.require(node).store_members == ()
 
 
@@ -281,13 +281,13 @@ def interrupted(template: Path, parent: Path, is_cross_device: bool, *words: str
 @pytest.mark.slow
 @pytest.mark.parametrize("is_cross_device", [False, True])
 def test_an_interrupted_restore_resumes(template: Path, saved: Path, tmp_path: Path, is_cross_device: bool) -> None:
-    for node in interrupted(template, tmp_path, is_cross_device, "restore", saved, "--yes"):
+    for node in interrupted(template, tmp_path, is_cross_device, "restore", "cluster", saved, "--yes"):
         if file_move_journal.pending(node):
-            with pytest.raises(CommandError, match="was interrupted; run `skiff restore`"):
+            with pytest.raises(CommandError, match="was interrupted; run `skiff restore continue`"):
                 file_move_journal.check_finished(node)
         elif contents(node.state) != contents(template):
             assert_restored(node)
-        skiff(node, "restore", saved, "--yes")
+        skiff(node, "restore", "cluster", saved, "--yes")
         assert_restored(node)
 
 
@@ -352,7 +352,7 @@ def test_volumes_do_not_move_among_other_files(node: Layout, tmp_path: Path) -> 
 
 def test_other_files_on_the_datastores_disk_stay(node: Layout, saved: Path) -> None:
     write_private(node.etcd / "photos/1.jpg", b"photo")
-    skiff(node, "restore", saved, "--yes")
+    skiff(node, "restore", "cluster", saved, "--yes")
     assert_restored(node)
     assert (node.etcd / "photos/1.jpg").exists()
 
@@ -362,7 +362,7 @@ def test_a_mounted_wal_directory_is_not_moved_aside(node: Layout, saved: Path) -
     wal = (node.etcd / WAL).parent
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", wal], check=True)
     try:
-        assert "is a mount point" in skiff(node, "restore", saved, "--yes", code=1).output
+        assert "is a mount point" in skiff(node, "restore", "cluster", saved, "--yes", code=1).output
     finally:
         subprocess.run(["umount", next(node.before_restore.rglob("wal"), wal)], check=True)
 
@@ -370,7 +370,7 @@ def test_a_mounted_wal_directory_is_not_moved_aside(node: Layout, saved: Path) -
 def test_an_interrupted_key_rotation_does_not_drop_the_backups_key(node: Layout, saved: Path) -> None:
     pending = {f"pki/{ENCRYPTION}": (node.pki / ENCRYPTION).read_bytes()}
     (node.pki / "journal.json").write_bytes(msgspec.json.encode(pending))
-    skiff(node, "restore", saved, "--yes")
+    skiff(node, "restore", "cluster", saved, "--yes")
     with file_transaction.locked(node):
         assert encryption_keys(saved.parent)[0] in encryption_keys(node.state)
 
@@ -378,13 +378,16 @@ def test_an_interrupted_key_rotation_does_not_drop_the_backups_key(node: Layout,
 def test_a_new_host_keeps_its_own_directory_at_the_backups_volumes_path(node: Layout, tmp_path: Path) -> None:
     write_private(tmp_path / "disk/photo", b"")
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), volumes_dir=str(tmp_path / "disk")))
-    assert "has other files" in skiff(Layout.of(tmp_path / "new"), "restore", back_up(node), code=1).output
+    assert "has other files" in skiff(Layout.of(tmp_path / "new"), "restore", "cluster", back_up(node), code=1).output
 
 
 def test_a_copy_does_not_use_the_originals_volumes_on_a_nas(node: Layout, tmp_path: Path) -> None:
     write_private(tmp_path / "nas" / storage_checks.VOLUMES_MARKER, b"host: original\n")
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), volumes_dir=str(tmp_path / "nas")))
-    assert "host original keeps volumes" in skiff(Layout.of(tmp_path / "new"), "restore", back_up(node), code=1).output
+    assert (
+        "host original keeps volumes"
+        in skiff(Layout.of(tmp_path / "new"), "restore", "cluster", back_up(node), code=1).output
+    )
 
 
 @pytest.mark.slow
@@ -392,9 +395,9 @@ def test_each_copy_has_its_own_keys(node: Layout, tmp_path: Path) -> None:
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), node_external_ip="192.0.2.1"))
     first, second, nested = (Layout.of(tmp_path / name) for name in "123")
     file = back_up(node)
-    assert "repeat every later `skiff kubeconfig revoke`" in skiff(first, "restore", file).output
-    skiff(second, "restore", file)
-    skiff(nested, "restore", back_up(first))
+    assert "repeat every later `skiff kubeconfig revoke`" in skiff(first, "restore", "cluster", file).output
+    skiff(second, "restore", "cluster", file)
+    skiff(nested, "restore", "cluster", back_up(first))
     hosts = node, first, second, nested
     for name in (*certificates.CAS, "sa"):
         assert len({(host.pki / f"{name}.key").read_bytes() for host in hosts}) == 4
@@ -405,15 +408,15 @@ def test_each_copy_has_its_own_keys(node: Layout, tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_a_copy_never_becomes_the_original_by_restoring_again(saved: Path, tmp_path: Path) -> None:
     copy = Layout.of(tmp_path)
-    skiff(copy, "restore", saved)
+    skiff(copy, "restore", "cluster", saved)
     key = copy.pki / "ca.key"
     own, original = key.read_bytes(), (saved.parent / "pki/ca.key").read_bytes()
-    skiff(copy, "restore", saved, "--yes")
+    skiff(copy, "restore", "cluster", saved, "--yes")
     assert key.read_bytes() == own != original
-    skiff(copy, "restore", saved, "--yes", "--restore-keys")
+    skiff(copy, "restore", "cluster", saved, "--yes", "--restore-keys")
     assert key.read_bytes() != original
     shutil.rmtree(copy.pki)
-    skiff(copy, "restore", saved, "--yes")
+    skiff(copy, "restore", "cluster", saved, "--yes")
     assert key.read_bytes() != original
 
 
@@ -442,7 +445,7 @@ def test_a_move_does_not_resume_without_its_target_disk(node: Layout, tmp_path: 
 def test_only_the_same_cluster_keeps_the_repository_schedule(node: Layout, saved: Path, cluster_id: str) -> None:
     node_state.update(node, cluster_id=cluster_id)
     node.backup_repository.write_text("{}")
-    skiff(node, "restore", saved, "--yes")
+    skiff(node, "restore", "cluster", saved, "--yes")
     assert node.backup_repository.exists() == (cluster_id == "ours")
 
 
@@ -450,7 +453,7 @@ def test_a_backup_without_the_setting_does_not_expose_the_datastore(tmp_path: Pa
     old = make_node(tmp_path / "old", "b")
     old.settings.write_text('{"node_name": "b", "node_ip": "127.0.0.1"}')
     restored = Layout.of(tmp_path / "new")
-    skiff(restored, "restore", back_up(old), "--yes")
+    skiff(restored, "restore", "cluster", back_up(old), "--yes")
     oldest_version.check(restored)
     assert not settings.require(restored).etcd_on_lan
 
@@ -460,7 +463,7 @@ def test_settings_changed_since_the_backup_are_applied_again(node: Layout, saved
     current = msgspec.structs.replace(settings.require(node), node_name="b", published_ingress=published)
     settings.save(node.settings, current)
     node_state.update(node, taints=("a:NoSchedule",))
-    skiff(node, "restore", saved, "--yes")
+    skiff(node, "restore", "cluster", saved, "--yes")
     assert (settings.require(node).published_ingress, node_state.load(node).taints) == ({}, ())
 
 
@@ -487,7 +490,7 @@ def test_pvc_that_is_recreated_during_a_namespace_restore_is_an_error(
     for name in ("read", "select"):
         monkeypatch.setattr(namespace_restore, name, lambda *_: [claim])
     monkeypatch.setattr(namespace_restore, "RETRY_DELAYS", (0.0,))
-    result = skiff(node, "restore", saved, "--namespace=shop", code=None)
+    result = skiff(node, "restore", "namespace", "shop", f"--file={saved}", code=None)
     assert result.exit_code != 0
     assert "has another volume" in result.output
     assert not any(lock_was_free)

@@ -1,4 +1,4 @@
-"""The labels and annotations of ApplySets (KEP-3659), which kubectl, skiffctl and `skiff restore --as` write."""
+"""The labels and annotations of ApplySets (KEP-3659), which kubectl, skiffctl and `skiff restore namespace` write."""
 
 import hashlib
 from base64 import urlsafe_b64encode

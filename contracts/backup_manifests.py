@@ -122,7 +122,7 @@ class ManifestVolume(JsonStruct, frozen=True, kw_only=True):
 class Manifest(JsonStruct, frozen=True, kw_only=True):
     """What one backup contains."""
 
-    #: The ID that `skiff backup` and `skiff restore --backup` take.
+    #: The ID that `skiff backup` and the flag --backup take.
     id: str
     #: Greater for each later backup of the cluster, whatever the clock says.
     sequence: int

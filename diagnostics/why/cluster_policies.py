@@ -7,6 +7,7 @@ from apimachinery.quantity import Quantity
 from apimachinery.selectors import from_label_selector
 from component_base.suggested_commands import shell_command
 from contracts.problems import NODE_CONDITION
+from contracts.rollbacks import ROLLBACK_QUOTA
 from diagnostics.client import API_VERSIONS
 from diagnostics.why import listed_problems, messages, workloads
 from diagnostics.why.conditions import check_conditions
@@ -101,6 +102,8 @@ def check_budget(budget: Obj, evidence: Evidence) -> list[Finding]:
 
 
 def check_quota(quota: Obj, evidence: Evidence) -> list[Finding]:
+    if name_of(quota) == ROLLBACK_QUOTA:
+        return [messages.unfinished_rollback(namespace_of(quota), quota)]
     used = field(quota, "status.used", {})
     limits = field(quota, "status.hard", {})
     full = [

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from component_base.suggested_commands import shell_command
-from contracts import class_aliases, runtime_handlers
+from contracts import class_aliases, rollbacks, runtime_handlers
 from diagnostics.client import API_VERSIONS
 from diagnostics.why import runtimes
 from diagnostics.why.evidence import Evidence
@@ -67,6 +67,8 @@ def explain(message: str, obj: Obj, evidence: Evidence, **values: str) -> Findin
     finding = None
     if hook := re.search(r'failed calling webhook "([^"]+)"', message):
         finding = _webhook_backend(hook[1], evidence)
+    elif f"exceeded quota: {rollbacks.ROLLBACK_QUOTA}," in message:
+        finding = _stopped_by_rollback(namespace_of(obj), evidence)
     elif (absent := _NOT_FOUND.search(message)) and absent[1].lower() in _KINDS and "denied" not in message:
         finding = _reported_missing(_KINDS[absent[1].lower()], absent[2], obj, evidence)
     elif handler := re.search(r'no runtime for "([\w-]+)" is configured', message):  # also containerd's wording
@@ -79,6 +81,20 @@ def explain(message: str, obj: Obj, evidence: Evidence, **values: str) -> Findin
     command = shell_command("skiffctl describe", reference(obj))
     finding = finding or symptom(re.sub(r"^\w+: ", "", message), f"see: {command}")
     return finding.observing(f"{reference(obj)}: {message}")
+
+
+def unfinished_rollback(namespace: str, quota: Obj | None) -> Finding:
+    """Explains a rollback's quota, which must not be raised: pods would start on data that do not match them."""
+    return Finding(*rollbacks.describe_unfinished(namespace, rollbacks.read(quota) if quota else None))
+
+
+def _stopped_by_rollback(namespace: str, evidence: Evidence) -> Finding:
+    location = "ResourceQuota", namespace, rollbacks.ROLLBACK_QUOTA
+    if evidence.is_missing(*location):
+        return symptom(
+            "a rollback kept the pods stopped at the last attempt, and has ended", "wait for the next attempt"
+        )
+    return unfinished_rollback(namespace, evidence.get(*location))
 
 
 def _outdated(subject: str) -> Finding:

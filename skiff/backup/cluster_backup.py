@@ -7,7 +7,7 @@ When it has finished, a second backup combines its part with new ones of the nod
 import asyncio
 import dataclasses
 import secrets
-from collections.abc import Awaitable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, suppress
 from functools import partial
@@ -60,7 +60,10 @@ class Selection:
 
 
 async def save_selection(cluster: Cluster, access: RepositoryAccess, selection: Selection) -> tuple[str, list[str]]:
-    """Backs up the datastore and some volumes, apart from all schedules. Returns the backup's ID and its problems."""
+    """Backs up the datastore and some volumes, apart from all schedules. Returns the backup's ID and its problems.
+
+    The caller must hold the repository's Lease, which it takes before it stops the volumes' pods.
+    """
     operation = await ClaimedOperation.create(cluster, ClusterBackup, BackupSpec(schedule=""), "rollback")
     problems = await coordinate(operation, access, selection=selection)
     return operation.status.backup, problems
@@ -163,15 +166,21 @@ class _Backup:
         self._started = cluster.clock.now()
 
     async def run(self) -> None:
-        hold = partial(repository_lease.hold, self._cluster, self._writer)
         self._request = await self._select_contents()
         self._part_writer = dataclasses.replace(self._part_writer, request=self._request)
         try:
-            await hold(self._retry_nodes if self._operation.object.spec.nodes else self._back_up)
+            await self._with_lease(self._retry_nodes if self._operation.object.spec.nodes else self._back_up)
             while await self._wait_for_late_nodes():
-                await hold(self._back_up)
+                await self._with_lease(self._back_up)
         finally:
             await _cancel(self._tasks.values())
+
+    async def _with_lease(self, work: Callable[[], Awaitable[None]]) -> None:
+        if self._selection:  # see `save_selection`
+            self._writer.forget_listings()
+            await work()
+        else:
+            await repository_lease.hold(self._cluster, self._writer, work)
 
     async def _select_contents(self) -> PartRequest:
         if selection := self._selection:

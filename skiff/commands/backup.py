@@ -138,7 +138,7 @@ def list_backups(state_dir: Path, repository: str, password_file: Path | None, s
     if backups is None or not backups.repositories:
         _list_files(layout)
         if not files:
-            warn("These are only this node's backup files; pass --repository, or run this on a control-plane node.")
+            warn(f"These are only this node's backup files. {_how_to_list_repositories(layout)}")
         return
     found = backups.list(with_workers=True)
     backup_printing.print_list(found, SystemClock().now())
@@ -315,6 +315,13 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, report: Reporter
             datastore.save(config, layout, file, report)
         report(f"wrote {file}")
         retention.rotate_files(planned, clock.now())
+
+
+def _how_to_list_repositories(layout: Layout) -> str:
+    config = settings.load(layout.settings)
+    if config is None or config.role == "worker":
+        return "Pass --repository, or run this on a control-plane node."
+    return "It has no password for a repository; pass --repository, or see `skiff backup schedule show`."
 
 
 def _list_files(layout: Layout) -> None:

@@ -8,9 +8,11 @@ from apimachinery import timestamps
 from contracts.backup_manifests import Manifest
 from skiff.ctl.printing.columns import print_table
 from skiff.repository import manifests
-from skiff.repository.catalog import describe_excluded
+from skiff.repository.catalog import Consistency, describe_excluded
 
 CLOCK_TOLERANCE_SECONDS = 300.0
+#: For each row of the list. `skiff backup show` has all.
+MAX_LISTED_VOLUMES = 3
 
 
 def print_list(backups: Sequence[Manifest], now: float) -> None:
@@ -26,12 +28,24 @@ def print_list(backups: Sequence[Manifest], now: float) -> None:
                 _schedule(backup),
                 ",".join(node.name for node in backup.nodes if node.snapshot),
                 ",".join(_notes(backup, now)) or "-",
-                ",".join(f"{volume.label}({manifests.saved_data(volume)})" for volume in backup.volumes) or "-",
+                _summarize_volumes(backup),
                 backup.repository,
             )
         )
     has_several = len({backup.repository for backup in backups}) > 1
     print_table(rows if has_several else [row[:-1] for row in rows])
+
+
+def _summarize_volumes(backup: Manifest) -> str:
+    """Names all volumes that are not consistent, and the others while the row has room."""
+    saved = [(volume.label, manifests.saved_data(volume)) for volume in backup.volumes]
+    doubtful = [entry for entry in saved if entry[1].flaw or entry[1].consistency != Consistency.CONSISTENT]
+    good = [entry for entry in saved if entry not in doubtful]
+    shown = [*doubtful, *good[: max(0, MAX_LISTED_VOLUMES - len(doubtful))]]
+    names = [f"{label}({data})" for label, data in saved if (label, data) in shown]
+    if hidden := len(saved) - len(names):
+        names.append(f"+{hidden}(consistent)")
+    return ",".join(names) or "-"
 
 
 def print_manifest(backup: Manifest, now: float) -> None:

@@ -375,8 +375,4 @@ def _run(
     if not launch.supervisor_pid(layout):
         state_flag = [] if layout.state == DEFAULT_STATE else [f"--state-dir={layout.state}"]
         click.echo(f"\nStart the node: {preflight.sudo_command('up', *state_flag)}")
-        if not options.volumes_only and settings.require(layout).role != "worker":
-            click.echo(
-                "After a restore of the datastore, other control-plane nodes must join again; they keep their volumes."
-            )
     exit_if_incomplete("restore", problems)

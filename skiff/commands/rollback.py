@@ -59,6 +59,7 @@ MAX_SUGGESTED = 5
     help="Also take back these credentials, permissions or restrictions, which the plan lists as left out. Repeatable.",
 )
 @click.option("--sync-paused", is_flag=True, help="You have paused the manifests or GitOps that would undo this.")
+@click.option("--without-saving", is_flag=True, help="Do not save the present state. The rollback cannot be undone.")
 @click.option("--dry-run", is_flag=True, help="Only print the plan.")
 @TIMEOUT
 @YES
@@ -98,7 +99,13 @@ def rollback(namespace: str, backup_id: str, state_dir: Path, paths: Sequence[st
         context = RestoreContext(layout, options, prompts, report, claim_restore.restore_volumes, backups)
         _read_objects(context, manifest)
         confirmed = [str(host_paths.parse(path, config.node_name)) for path in paths]
-        request = Request(context=context, manifest=manifest, host_paths=confirmed, is_sync_paused=flags["sync_paused"])
+        request = Request(
+            context=context,
+            manifest=manifest,
+            host_paths=confirmed,
+            is_sync_paused=flags["sync_paused"],
+            without_saving=flags["without_saving"],
+        )
         _plan_and_run(request, flags["dry_run"], flags["yes"])
 
 

@@ -27,6 +27,7 @@ from skiff.health import (
     memory,
     orphaned_volumes,
     pool,
+    rollbacks,
     safeguards,
     version_skew,
 )
@@ -90,6 +91,7 @@ CHECKS = [
     Check("nodes", api.check_nodes, scope="cluster"),
     Check("version skew", version_skew.check_versions, scope="cluster"),
     Check(maintenance.SUBJECT, maintenance.check, scope="cluster"),
+    Check(rollbacks.SUBJECT, rollbacks.check, scope="cluster"),
     Check("revocations", version_skew.check_revocations, scope="cluster"),
     Check("restored copy", api.check_suspension, scope="cluster"),
     Check(orphaned_volumes.SUBJECT, orphaned_volumes.check, scope="cluster"),

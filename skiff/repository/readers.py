@@ -21,6 +21,7 @@ from component_base.clock import SystemClock
 from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest
+from contracts.rollbacks import ROLLBACK_QUOTA, removal_command
 from contracts.storage_operations import TRANSFERS, Phase
 from contracts.volume_restores import RESTORES
 from diagnostics.why.objects import field
@@ -34,7 +35,6 @@ from skiff.operations import inventory
 from skiff.repository import rollback_progress
 from skiff.repository.recovery_choice import MIN_ID_LENGTH
 from skiff.repository.restic import RepositoryAccess
-from skiff.repository.rollback_progress import ROLLBACK_QUOTA
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 #: The beginnings of the Leases' names.
@@ -94,13 +94,17 @@ def check_unneeded(backups: Sequence[Manifest], readers: Sequence[Reader]) -> No
         raise CommandError("\n  ".join(["a backup that is in use cannot be deleted:", *lines]))
 
 
+async def rollback_quotas(client: RestClient) -> list[Obj]:
+    """Returns the ResourceQuotas of the unfinished rollbacks. Raises StatusError or TransportError."""
+    return (await client.get("/api/v1/resourcequotas", {"fieldSelector": f"metadata.name={ROLLBACK_QUOTA}"}))["items"]
+
+
 async def find_all(client: RestClient) -> list[Reader]:
     """Returns the readers of all repositories. Raises StatusError or TransportError."""
     # The Leases come first: a command creates its quota or transfer before it deletes its Lease.
     readers = [_from_lease(lease) for lease in await _leases(client, READER) if _age(lease) < ABANDONED_SECONDS]
-    quotas = await client.get("/api/v1/resourcequotas", {"fieldSelector": f"metadata.name={ROLLBACK_QUOTA}"})
-    for namespace, identifier in rollback_progress.needed_backups(quotas["items"]):
-        advice = f"run it again, or give it up with `{rollback_progress.removal_command(namespace)}`"
+    for namespace, identifier in rollback_progress.needed_backups(await rollback_quotas(client)):
+        advice = f"run it again, or give it up with `{removal_command(namespace)}`"
         title = f"the unfinished rollback of namespace {namespace}"
         readers.append(Reader(backup=identifier, title=title, advice=advice))
     for kind, collection in (("VolumeRestore", RESTORES), ("VolumeTransfer", TRANSFERS)):

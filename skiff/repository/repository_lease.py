@@ -76,7 +76,9 @@ async def hold(cluster: Cluster, writer: RepositoryWriter, work: Callable[[], Aw
     async def explain_wait() -> None:
         await cluster.clock.sleep(NOTICE_SECONDS)
         if not has_begun:
-            cluster.report(f"waiting for another backup to {writer.repository.location}")
+            cluster.report(
+                f"waiting for another backup to {writer.repository.location}, or for the Lease of a lost node to expire"
+            )
         await asyncio.Event().wait()
 
     await wait_for_first(acquire(), explain_wait())

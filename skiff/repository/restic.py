@@ -292,6 +292,10 @@ class Restic:
         arguments = "cat", "masterkey", "--quiet", "--no-lock"
         return self._run(*arguments, timeout=CONNECT_SECONDS, abort_on=_CANNOT_OPEN).stdout
 
+    def check_writable(self) -> None:
+        """Writes and removes a lock, as each backup does first."""
+        self._run("cat", "config", timeout=CONNECT_SECONDS, abort_on=restic_output.CANNOT_LOCK)
+
     def blobs(self) -> Iterator[str]:
         """Yields a line of TYPE ID for each blob in the index."""
         run = partial(self._run, "list", "blobs", "--quiet", "--no-lock", timeout=CHECK_SECONDS)

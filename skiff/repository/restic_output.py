@@ -15,6 +15,10 @@ PARTLY_RESTORED = r"Fatal: There were (\d+) errors"
 NO_CONFIG = "unable to open config file"
 #: A line of restic 0.18, which retries for 15 minutes also if the credentials are wrong or the bucket is missing.
 CONFIG_RETRY = r"Stat\(<config/>\) returned error, retrying after \S+: (.*)\n"
+#: restic retries a write that cannot succeed for over a minute.
+CANNOT_LOCK = r"Save\(<lock/.* retrying .*(read-only|[Dd]enied|not permitted|no space left|quota exceeded|403)"
+#: A line of a Go stack trace: a function, or its indented file and line.
+_STACK_FRAME = re.compile(r"\t\S+\.(go|s):\d+.*|(github\.com|golang\.org)/\S+|(main|runtime)\.\S+")
 #: From the Go runtime, before its stack traces.
 OUT_OF_MEMORY = rb"(?m)^(fatal error: .*(out of memory|cannot allocate memory)|runtime/cgo: pthread_create failed)"
 #: Linux allows 2 MiB by default.
@@ -82,8 +86,9 @@ def progress(output: bytes) -> str:
 
 
 def last_lines(errors: str) -> str:
-    """Returns the end of restic's standard error as one line of text."""
-    return escape_control_chars(" ".join(map(_as_text, errors.strip().splitlines()[-4:]))[-1000:])
+    """Returns the end of restic's standard error as one line of text, without stack traces."""
+    lines = [line for line in errors.strip().splitlines() if not _STACK_FRAME.fullmatch(line)]
+    return escape_control_chars(" ".join(map(_as_text, lines[-4:]))[-1000:])
 
 
 def _as_text(line: str) -> str:

@@ -43,7 +43,7 @@ from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.repository import Backups
 from skiff.repository.restic import Restic, ResticError
 from skiff.restore import namespace_phases, record_check, restore_source
-from skiff.restore.node import etcd_snapshot, node_restore
+from skiff.restore.node import etcd_snapshot, next_steps, node_restore
 from skiff.restore.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions
 from skiff.volumes import volume_data
 
@@ -84,6 +84,8 @@ def run(
             file_move_journal.check_finished(layout)
         report("completing the interrupted restore")
         _complete(layout, interrupted)
+        if interrupted.restored is not None:
+            report(next_steps.JOIN_AGAIN)
         if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
             return interrupted.problems
         if not has_source:
@@ -499,30 +501,6 @@ def _import_images(context: RestoreContext) -> None:
             context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
 
 
-def _report(context: RestoreContext) -> None:
-    config = settings.require(context.layout)
-    present = set(LocalPathVolumeStore(context.volumes_directory).names())
-    listed = set(context.backup.summary.volumes)
-    context.report(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
-    if absent := listed - present:
-        context.report(
-            f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
-            "for each node that has lost volumes, run `skiff restore volumes --node NAME` here"
-        )
-    context.report("volumes that are newer than the backup keep their data; see `skiff volumes local` on each node")
-    context.report("it was not checked whether the applications run; after the start, see `skiffctl why -A`")
-    if context.options.overwrite and context.manifest:
-        for node in sorted({v.node for v in context.manifest.volumes if v.claimUid} - {context.source.node}):
-            command = shell_command(
-                "skiff restore volumes --overwrite-volumes",
-                f"--node={node}",
-                f"--backup={context.manifest.id}",
-            )
-            context.report(f"warning: the volumes of node {node} are not overwritten; `{command}` does that later")
-    if context.manifest and not credentials.load(context.layout):
-        context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
-
-
 _FETCH, _DOWNLOAD, _APPLY = Phase("fetch", _fetch), Phase("download", _download), Phase("apply", _apply)
 _CHOOSE_VOLUMES, _CHECK_UNUSED = Phase("choose-volumes", _choose_volumes), Phase("check-unused", _check_unused)
 _STOP, _IMAGES = Phase("stop-node", _stop_node), Phase("import-images", _import_images)
@@ -536,7 +514,7 @@ NODE_PHASES = (
     _DOWNLOAD,
     _STOP,
     _APPLY,
-    Phase("report", _report),
+    Phase("report", next_steps.report),
     _DIRECTORIES,
 )
 VOLUMES_ONLY_PHASES = (

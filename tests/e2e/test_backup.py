@@ -132,8 +132,8 @@ def test_the_pause_captures_a_busy_volume_at_one_moment(
     shell(f"setsid sh -c '{WRITER}' < /dev/null > /dev/null 2>&1 & echo started")
     before, _ = sizes()
     cluster.skiff("backup", "create", *repository, timeout=600)
-    listed = cluster.skiff("backup", "list", *repository).stdout
-    assert f"{namespace}/data-app-0(consistent;paused=" in listed
+    listed = cluster.skiff("backup", "show", *repository).stdout
+    assert re.search(f"{namespace}/data-app-0 .* consistent;paused=", listed)
     after, _ = sizes()
     eventually(lambda: sizes()[0] > after, "the pod writes again")
 

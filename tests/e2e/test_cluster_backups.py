@@ -4,6 +4,7 @@ The tests share the cluster, and run in order.
 """
 
 import json
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -117,7 +118,7 @@ def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[
     a, _, worker, _ = hosts
     skiff(a, "backup", "schedule", "set", *repository_flags(a), "--every=12h")
     skiff(a, "backup", "create")
-    assert "c/data-app-0(consistent" in skiff(a, "backup", "list").splitlines()[-1]
+    assert re.search("c/data-app-0 .* consistent", skiff(a, "backup", "show"))
     skipped = skiff(a, "restore", "namespace", "c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
     assert "PVC skipped/data-app-0 is on hold" in skipped
     kubectl(a, "delete", "namespace", "skipped")

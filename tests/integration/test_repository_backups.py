@@ -20,7 +20,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from component_base import mount_table
+from component_base import mount_table, mounting
 from component_base.durability import write_private
 from component_base.safe_paths import open_beneath, remove_tree
 from contracts.backup_manifests import Manifest
@@ -31,6 +31,7 @@ from skiff.backup import hooks
 from skiff.backup.capture import scan
 from skiff.backup.capture.pause import Writers
 from skiff.backup.node_backup import BackupRun
+from skiff.errors import CommandError
 from skiff.lifecycle import teardown
 from skiff.node.sandbox import volume_access
 from skiff.repository import repository_keys
@@ -475,3 +476,15 @@ def test_storage_that_cannot_be_opened_is_reported_with_the_cause(node: Node, cr
         read = partial(repository_keys.read_or_create, restic, restic.snapshots, print) if create else restic.snapshots
         with pytest.raises(ResticError, match=r"failed: .*connection refused"):
             read()
+
+
+def test_a_read_only_repository_is_noticed_with_its_reason(node: Node) -> None:
+    node.restic.check_writable()
+    assert not list((node.repository / "locks").iterdir())
+    mounting.mount("tmpfs", str(node.repository / "locks"), "tmpfs", mounting.MS_RDONLY)
+    try:
+        with pytest.raises(CommandError, match="read-only file system") as raised:
+            node.restic.check_writable()
+    finally:
+        mounting.unmount(str(node.repository / "locks"))
+    assert ".go:" not in str(raised.value)

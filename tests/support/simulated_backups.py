@@ -73,6 +73,7 @@ class Site:
         monkeypatch.setattr(Repository, "read", lambda _: list(self.backups))
         monkeypatch.setattr(Restic, "__init__", lambda *_, **__: None)
         monkeypatch.setattr(Restic, "restore", self._download)
+        monkeypatch.setattr(Restic, "check_writable", lambda _: None)
         monkeypatch.setattr("skiff.backup.images.saved_ids", lambda *_: set())
         monkeypatch.setattr(unpacking, "unpack", self._unpack)
         monkeypatch.setattr(cluster_backup, "save_selection", self._save_selection)

@@ -135,7 +135,7 @@ class DirectoryRestore:
     def describe(self) -> str:
         """Checks the targets, and returns what the administrator has to confirm."""
         lines = [f"This restores from backup {self.manifest.short_id} of {timestamps.format(self.manifest.time)} to:"]
-        for request in self.requests:
+        for request in (replace(request, checks_space=True) for request in self.requests):
             if self._is_local:
                 content = host_path_restore.check(self.layout, request)
             else:

@@ -55,6 +55,8 @@ class Request(msgspec.Struct, frozen=True):
     creates_parents: bool = False
     #: Whether another node, a worker, has written the backup.
     is_untrusted: bool = False
+    #: Whether `check` also fails if the download cannot fit.
+    checks_space: bool = False
 
 
 class Content(Enum):
@@ -81,10 +83,21 @@ def check(layout: Layout, request: Request) -> Content:
         raise CommandError(f"{real} is not a directory")
     if not (request.creates_parents or real.parent.is_dir()):
         raise CommandError(f"the directory {real.parent} does not exist")
+    if request.checks_space:
+        _check_space(request, real)
     if not real.exists():
         return Content.MISSING
     found = (info for name in _entries(real) for _, info in walk(real / name))
     return Content.EMPTY if all(stat.S_ISDIR(info.st_mode) for info in found) else Content.FILES
+
+
+def _check_space(request: Request, real: Path) -> None:
+    place = _place_of_download(real)
+    if any(place.glob(f"{KEPT}*/{_DOWNLOAD}/{request.name}")):  # the restore first frees that space
+        return
+    free = shutil.disk_usage(next(filter(Path.exists, (place, *place.parents)))).free
+    if (size := request.saved.allocated_bytes) > free:
+        raise CommandError(f"{request.target} needs {size / 1e6:.0f} MB in {place}, which has {free / 1e6:.0f} free")
 
 
 def restore(layout: Layout, restic: Restic, requests: Sequence[Request], report: Callable[[str], None]) -> None:

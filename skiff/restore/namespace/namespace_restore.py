@@ -76,7 +76,10 @@ def select(stored: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     """Returns those among the results of `read` that a restore creates, the Namespace first. Raises CommandError."""
     objects = namespace_restore_plan.select(stored, namespace)
     if not objects or objects[0].resource != "namespaces":
-        raise CommandError(f"this backup has no namespace {namespace!r}; `skiff backup list` shows older ones")
+        raise CommandError(
+            f"this backup has no namespace {namespace!r}. Pass --backup with one from a time when it existed; "
+            "`skiff backup list` shows their times"
+        )
     return [objects[0], *cluster_dependencies.classes(objects, stored), *objects[1:]]
 
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from apimachinery import Obj
 from contracts.local_path_volumes import node_affinity_for
+from contracts.rollbacks import ROLLBACK_QUOTA
 from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
 from kubelet.volumes.local_path_store import is_local_path_volume, is_sized_volume, volume_source
 from skiff.errors import CommandError
 from skiff.operations import inventory
-from skiff.repository.rollback_progress import ROLLBACK_QUOTA
 from skiff.repository.saved_objects import (
     CLAIMS,
     CRDS,

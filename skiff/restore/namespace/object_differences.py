@@ -9,7 +9,7 @@ from typing import Any
 from apimachinery import Obj
 from component_base.logs import escape_control_chars
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, PREFERRED_IPS_ANNOTATION
-from skiff.repository.rollback_progress import WAKE_UP
+from contracts.rollbacks import WAKE_UP
 from skiff.repository.saved_objects import CLAIMS, SavedObject
 from skiff.restore.namespace.namespace_restore_plan import OWNERS_PENDING, manifest_for_restore
 

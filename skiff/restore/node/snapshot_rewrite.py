@@ -86,6 +86,7 @@ async def rewrite(snapshot: Path, target: RestoreTarget, now: float) -> list[str
             await editor.isolate()
             await editor.forget_stored_volumes()
             await editor.end_storage_operations()
+            await editor.warn_of_cordon()
             await editor.hold_volumes()
             await editor.reencrypt()
         values = editor.values
@@ -196,6 +197,13 @@ class _Editor:
                 del node["metadata"]["annotations"][CORDON_ANNOTATION]
                 node["spec"].pop("unschedulable", None)
                 self._write(key, node)
+
+    async def warn_of_cordon(self) -> None:
+        """The owner's cordon stays, but no pod or volume can then come to this node, which may be the only one."""
+        name = self._target.config.node_name
+        if ((await self._read(_NODES + name)).get("spec") or {}).get("unschedulable"):
+            command = shell_command("kubectl uncordon", name)
+            self.messages.append(f"warning: node {name} was cordoned at the backup; after the start, run `{command}`")
 
     async def hold_volumes(self) -> None:
         """Unlocks the volumes, and holds them until the nodes have reported: one may have moved since the backup."""

@@ -1,7 +1,7 @@
 """Plans and runs a rollback: stops the pods, saves the present state, reverts data and objects, and starts the pods.
 
-A failure before the state is saved starts the pods again. After that they stay stopped, since objects and data may not
-match, until the command has been repeated.
+Whatever can be checked is checked while the pods still run. A failure before the state is saved starts them again.
+After that they stay stopped, since objects and data may not match, until the command has been repeated.
 """
 
 import asyncio
@@ -18,6 +18,7 @@ from apimachinery.errors import tolerate
 from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import UNCHECKED, Manifest
+from contracts.rollbacks import Progress
 from contracts.volumes import VOLUMES
 from cri_shim.images.peer_images import SOURCE_NODE_LABELS
 from diagnostics.why.objects import field
@@ -30,8 +31,8 @@ from skiff.operations.inventory import HOSTNAME
 from skiff.repository import manifests, repository_lease
 from skiff.repository.catalog import Consistency
 from skiff.repository.repository import Backups
-from skiff.repository.restic import Restic
-from skiff.repository.rollback_progress import Progress, describe_mismatch, progress_in
+from skiff.repository.restic import RepositoryAccess, Restic
+from skiff.repository.rollback_progress import describe_mismatch, progress_in
 from skiff.repository.saved_objects import CLAIMS, SavedObject
 from skiff.restore.files import host_directories
 from skiff.restore.files.agent_service import NodeRestores
@@ -40,7 +41,7 @@ from skiff.restore.namespace import namespace_restore, restore_outcome, served_v
 from skiff.restore.namespace.namespace_copy import start_patch, stop_patch
 from skiff.restore.pvc import claim_restore
 from skiff.restore.restore_context import RestoreContext
-from skiff.restore.rollback import data_plan, image_pins, node_pins, object_plan, objects, pod_quota
+from skiff.restore.rollback import data_plan, image_pins, node_pins, object_plan, objects, pod_quota, preflight
 from skiff.restore.rollback.object_plan import JOBS, Action, Step
 from skiff.restore.rollback.pod_quota import PodQuota
 
@@ -49,6 +50,7 @@ MAX_PASSES = 4
 MAX_BACKUP_WAIT_SECONDS = 3600
 #: They have to fit into an annotation.
 MAX_DIFFERING = 1000
+_WITHOUT_SAVING = "Fix that, or pass --without-saving for a rollback that cannot be undone"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,6 +62,7 @@ class Request:
     #: NODE:DIRECTORY.
     host_paths: Sequence[str] = ()
     is_sync_paused: bool = False
+    without_saving: bool = False
 
     def command(self, backup: str) -> str:
         """Returns this command for another backup, or the same."""
@@ -99,7 +102,7 @@ class Rollback:
         self._namespace = request.context.options.namespace
         self._include = request.context.options.include
         self._quota = PodQuota(cluster, self._namespace)
-        self._is_new = True
+        self._has_quota = False
         #: The host directories that exist now.
         self._directories_to_save: list[host_paths.Directory] = []
         self._applied: list[Step] = []
@@ -134,13 +137,12 @@ class Rollback:
             self.lines.append(
                 "keep what they have written since; to restore the data once more, repeat this afterwards"
             )
-            self.obstacles += await self._unsaved(self._progress.saved, is_fresh=False)
+            await self._check_saved_state()
             return self
         steps = object_plan.plan(self._saved, live, self._data.is_used_by, self._include)
-        saved = self._progress.saved
         self.lines += [
             "stop its pods, except those without a controller",
-            f"keep the state that backup {saved} has saved" if saved else "save its present state in the repository",
+            self._describe_saving(),
             *self._data.lines,
             *await self._check_directories(),
             *await objects.describe_cluster_scoped(cluster, self._saved, stored),
@@ -160,6 +162,14 @@ class Rollback:
         time = timestamps.format(self._manifest.time)
         return f"Roll namespace {self._namespace} back to backup {self._manifest.short_id} of {time}:"
 
+    def _describe_saving(self) -> str:
+        if self._progress.saved:
+            unchecked = ", without checking that it can undo this" if self._request.without_saving else ""
+            return f"keep the state that backup {self._progress.saved} has saved{unchecked}"
+        if self._will_save:
+            return "save its present state in the repository"
+        return "NOT save its present state, so this cannot be undone; replaced data stay in the trash for up to a day"
+
     def _check_include(self, live: Sequence[SavedObject]) -> None:
         # The command that undoes a rollback repeats --include, also for objects that its own backup lacks.
         known = [obj for obj in (*self._saved, *live) if obj.namespace]
@@ -171,7 +181,7 @@ class Rollback:
         """Returns the live objects. An interrupted run may have been waiting for a deletion, so this one waits too."""
         live = await objects.read_live(self._cluster, self._namespace, self._saved)
         earlier, ending = progress_in(live), objects.being_deleted(self._saved, live, self._include)
-        if not (ending and earlier and earlier.saved) or earlier.has_started:
+        if not (ending and earlier and earlier.may_have_changed) or earlier.has_started:
             return live
         for obj in ending:
             self._cluster.report(f"waiting until {obj} is deleted")
@@ -180,7 +190,7 @@ class Rollback:
 
     async def _read_progress(self, live: Sequence[SavedObject]) -> None:
         own, target, earlier = self._cluster.node_name, self._manifest.id, progress_in(live)
-        self._is_new = earlier is None
+        self._has_quota = earlier is not None
         if earlier and earlier.node != own and is_ready((await self._cluster.nodes()).get(earlier.node)):
             raise CommandError(f"a rollback of this namespace has begun on node {earlier.node}; continue it there")
         pod_quota.show_jobs_as_before(live, earlier)
@@ -202,13 +212,18 @@ class Rollback:
             steps = object_plan.plan(self._saved, live, lambda _: False, self._include) if earlier.has_started else []
             if object_plan.differing_versions(steps) - earlier.differing:
                 self._progress = replace(self._progress, images={**earlier.images, **self._progress.images})
-                self.lines.append(
-                    f"begin anew, since objects have changed after the rollback that saved {earlier.saved}"
-                )
+                which = f"the rollback that saved {earlier.saved}" if earlier.saved else "the interrupted rollback"
+                self.lines.append(f"begin anew, since objects have changed after {which}")
             else:
                 self._progress, moved = replace(earlier, node=own, hostnames=hostnames), {}
         elif earlier and not earlier.has_started:  # no pod has written since it saved the state
-            self._progress = replace(self._progress, saved=earlier.saved, volumes=earlier.volumes, ready=earlier.ready)
+            self._progress = replace(
+                self._progress,
+                saved=earlier.saved,
+                is_unsaved=earlier.is_unsaved,
+                volumes=earlier.volumes,
+                ready=earlier.ready,
+            )
         image_pins.pin(self._saved, self._progress.images)
         self.lines += image_pins.describe_foreign(moved, self._progress.images)
         unconfirmed = sorted(moved.keys() - self._progress.images.keys())
@@ -248,7 +263,9 @@ class Rollback:
         lines = []
         for entry in self._data.directories:
             request = host_directories.request_for(self._manifest, entry)
-            if (content := await host_directories.check(request, self._cluster)) != Content.MISSING:
+            if (
+                content := await host_directories.check(replace(request, checks_space=True), self._cluster)
+            ) != Content.MISSING:
                 self._directories_to_save += host_paths.in_backup([entry])
             lines.append(f"restore {host_directories.describe(request, content)}")
         return lines
@@ -269,7 +286,11 @@ class Rollback:
                 self.lines.append(f"warning: unless you have done so, this is undone: {manager}")
             else:
                 self.obstacles.append(f"this would be undone, since {manager}, and pass --sync-paused")
-        if self._progress.saved:
+        self.obstacles += await preflight.lack_of_space(cluster, self._manifest, self._data.volumes)
+        await self._check_saved_state()
+
+    async def _check_saved_state(self) -> None:
+        if self._progress.saved and not self._request.without_saving:
             self.obstacles += await self._unsaved(self._progress.saved, is_fresh=False)
 
     async def run(self) -> list[str]:
@@ -277,44 +298,78 @@ class Rollback:
         report, problems = self._cluster.report, list[str]()
         if not self._progress.has_started:
             await self._stop_and_save()
-        undo = self._request.command(self._progress.saved)
+        saved = self._progress.saved
+        undo = self._request.command(saved)
         try:
             if not self._progress.has_started:
-                report(f"the present state is saved; `{undo}` returns to it")
+                report(f"the present state is saved; `{undo}` returns to it" if saved else "the pods have stopped")
                 problems += await self._restore_data()
                 await self._revert_objects()
             problems += await self._start()
         except FAILURES as error:
             state = "is unfinished" if self._progress.has_started else "is unfinished, and its pods stay stopped"
-            raise CommandError(
-                f"the rollback {state}: {describe_failure(error)}\nRun the command again, or undo it with `{undo}`"
-            ) from error
-        deletion = shell_command("skiff backup delete", self._progress.saved)
-        report(f"`{undo}` undoes this; that backup stays until `{deletion}`")
+            advice = f"Run the command again, or undo it with `{undo}`" if saved else "Run the command again"
+            raise CommandError(f"the rollback {state}: {describe_failure(error)}\n{advice}") from error
+        if saved:
+            report(f"`{undo}` undoes this; that backup stays until `{shell_command('skiff backup delete', saved)}`")
         return problems
 
+    @property
+    def _will_save(self) -> bool:
+        return not (self._progress.may_have_changed or self._request.without_saving)
+
     async def _stop_and_save(self) -> None:
-        if self._is_new:
-            await self._wait_for_other_backups()
-            await self._quota.create(self._progress)
+        """Stops the pods only once nothing is left to wait for: it has the Lease, and the repository takes a write."""
+        cluster = self._cluster
+
+        async def check_and_stop() -> None:
+            try:
+                await preflight.check_writable(cluster, writer.repository)
+            except (CommandError, OSError) as error:
+                raise CommandError(f"the present state cannot be saved: {error}\n{_WITHOUT_SAVING}") from error
+            await self._stop()
+
         try:
-            await self._quota.write(self._progress)
-            await self._quota.stop_pods(self._progress.jobs)
-            if not self._progress.saved:
-                # Again, since a webhook may have stopped with the pods.
-                if rejected := await objects.rejections(self._cluster, await self._steps()):
-                    raise CommandError("\n  ".join(rejected))
-                volumes = (v.uid for v in await self._cluster.volumes() if v.claim.namespace == self._namespace)
-                await self._record(volumes=frozenset(volumes), saved=await self._save())
+            if self._will_save:
+                writer = repository_lease.new_writer(cluster, self._access)
+                if not self._has_quota:  # otherwise, the running one may be that of the interrupted rollback
+                    await self._wait_for_other_backups()
+                await repository_lease.hold(cluster, writer, check_and_stop)
+            else:
+                await self._stop()
         except FAILURES as error:
-            if self._progress.saved:
+            if self._progress.may_have_changed:
                 raise
+            if not self._has_quota:
+                raise CommandError(f"nothing was changed, and no pod was stopped: {describe_failure(error)}") from error
             try:
                 await self._quota.suspend(self._progress.jobs, False)
             finally:
                 await self._quota.remove()
                 await self._quota.start_pods()
             raise CommandError(f"nothing was changed, and the pods start again: {describe_failure(error)}") from error
+
+    async def _stop(self) -> None:
+        """Stops the pods, and saves their state unless an earlier run has, or the owner does without."""
+        if not self._has_quota:
+            await self._quota.create(self._progress)
+            self._has_quota = True
+        await self._quota.write(self._progress)
+        await self._quota.stop_pods(self._progress.jobs)
+        if self._progress.may_have_changed:
+            return
+        # Again, since a webhook may have stopped with the pods.
+        if rejected := await objects.rejections(self._cluster, await self._steps()):
+            raise CommandError("\n  ".join(rejected))
+        if self._request.without_saving:
+            await self._record(is_unsaved=True)
+        else:
+            volumes = (v.uid for v in await self._cluster.volumes() if v.claim.namespace == self._namespace)
+            await self._record(volumes=frozenset(volumes), saved=await self._save())
+
+    @property
+    def _access(self) -> RepositoryAccess:
+        return self._context.backups.repositories[self._manifest.repository].access()
 
     async def _wait_for_other_backups(self) -> None:
         """Waits while the pods still run. The repository takes one backup at a time, which can last for hours."""
@@ -328,7 +383,7 @@ class Rollback:
                 if not attempt:
                     cluster.report(f"waiting for a running backup; `{command}` cancels it")
                 await cluster.clock.sleep(1)
-            raise CommandError(f"nothing was changed, since a backup is still running; `{command}` cancels it")
+            raise CommandError(f"a backup is still running; `{command}` cancels it")
 
     async def _record(self, **changes: object) -> None:
         await self._quota.write(replace(self._progress, **changes))
@@ -337,11 +392,11 @@ class Rollback:
     async def _save(self) -> str:
         self._cluster.report("saving the present state")
         selection = cluster_backup.Selection(self._namespace, self._data.to_save, self._directories_to_save)
-        access = self._context.backups.repositories[self._manifest.repository].access()
-        identifier, problems = await cluster_backup.save_selection(self._cluster, access, selection)
+        identifier, problems = await cluster_backup.save_selection(self._cluster, self._access, selection)
         if missing := await self._unsaved(identifier, is_fresh=True):
             leftover = f"what was saved stays until `{shell_command('skiff backup delete', identifier)}`"
-            raise CommandError("\n  ".join(["the present state cannot be saved:", *missing, *problems, leftover]))
+            lines = ["the present state cannot be saved:", *missing, *problems, leftover, _WITHOUT_SAVING]
+            raise CommandError("\n  ".join(lines))
         for problem in problems:
             self._cluster.report(f"warning: {problem}")
         return identifier

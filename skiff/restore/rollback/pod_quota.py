@@ -12,6 +12,7 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.polling import poll
+from contracts.rollbacks import PROGRESS, ROLLBACK_QUOTA, WAKE_UP, Progress
 from diagnostics.why.objects import field
 from kubeclient.drain import is_finished
 from kubeclient.rest import MERGE_PATCH
@@ -19,7 +20,6 @@ from skiff.errors import CommandError
 from skiff.node import restrictions
 from skiff.operations import inventory
 from skiff.operations.cluster import Cluster
-from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA, WAKE_UP, Progress
 from skiff.repository.saved_objects import SavedObject
 from skiff.volumes import volume_pods
 from skiff.volumes.placement import controller_of

@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
+from contracts.rollbacks import WAKE_UP
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.operations.cluster import Cluster
-from skiff.repository import readers, rollback_progress
+from skiff.repository import readers
 from skiff.repository.saved_objects import SavedObject
 from skiff.restore.rollback import objects
 from skiff.testing import ClusterFactory
@@ -25,7 +26,7 @@ class Killed(BaseException):
     """Nothing handles it, as with SIGKILL."""
 
 
-def kill_after(site: Site, is_last: Callable[[int, str], object]) -> bool:
+def kill_after(site: Site, is_last: Callable[[int, str], object], flags: str = "") -> bool:
     """Rolls back until `is_last` accepts a write's number and "METHOD PATH". Returns False if it never does."""
     send, numbers = RestClient._send, itertools.count()
 
@@ -39,7 +40,7 @@ def kill_after(site: Site, is_last: Callable[[int, str], object]) -> bool:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(RestClient, "_send", send_and_die)
         try:
-            site.roll_back()
+            site.roll_back(flags)
         except Killed:
             return True
     return False
@@ -155,7 +156,7 @@ def test_its_own_changes_are_not_taken_for_another_upgrade(site: Site) -> None:
     site.cluster.apply(obj("Service", "has-taken-the-port", spec=ports))
     site.data["data"] = "schema 2"
     assert kill_after(site, lambda _, request: re.fullmatch("PATCH .*/statefulsets/db", request))
-    assert rollback_progress.WAKE_UP in site.get("statefulset/db")["metadata"]["annotations"]
+    assert WAKE_UP in site.get("statefulset/db")["metadata"]["annotations"]
     announced = {"annotations": {ANNOUNCING_NODE_ANNOTATION: "node-1"}}  # as by a controller
     site.cluster.patch("service/web", {"metadata": announced})
     [undo] = re.findall(r"--backup=(\w+)` undoes this", site.roll_back())
@@ -176,3 +177,16 @@ def test_a_backup_from_the_middle_of_a_rollback_is_not_taken_unasked(site: Site)
     assert target in site.restore(code=1)
     site.restore(f"--backup={target}")
     assert site.running() == ["web:1"]
+
+
+def test_a_rollback_without_a_saved_state_is_continued_without_one(site: Site) -> None:
+    site.cluster.apply(claim(), workload("Deployment", "web:1"))
+    site.data["data"] = "schema 1"
+    site.back_up()
+    site.cluster.apply(workload("Deployment", "web:2"))
+    site.data["data"] = "schema 2"
+    assert kill_after(site, lambda _, request: "/deployments/" in request, "--without-saving")
+    assert site.running() == []
+    output = site.roll_back()
+    assert ("cannot be undone" in output, "undoes this" in output) == (True, False)
+    assert (len(site.backups), site.data["data"], set(site.running())) == (1, "schema 1", {"web:1"})

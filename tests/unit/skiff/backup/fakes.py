@@ -55,6 +55,9 @@ class FakeRestic:
     def snapshots(self) -> list[Obj]:
         return list(self.listing)
 
+    def check_writable(self) -> None:
+        pass
+
     def key(self) -> bytes:
         return b"{}"
 

@@ -7,8 +7,8 @@ from operator import methodcaller
 import pytest
 
 from contracts.backup_manifests import Manifest
+from contracts.rollbacks import PROGRESS, ROLLBACK_QUOTA
 from skiff.repository import records, retention
-from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA
 from tests.unit.skiff.backup_model import commands
 from tests.unit.skiff.backup_model.machine import CLAIMS, BackupMachine
 from tests.unit.skiff.backup_model.model import DAY, Policy

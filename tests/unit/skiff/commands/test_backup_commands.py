@@ -7,11 +7,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from skiff.backup.agent_service import NodeBackups
+from skiff.commands import backup_printing
 from skiff.errors import CommandError
 from skiff.operations import inventory
 from skiff.repository.catalog import NodeBackup
 from skiff.repository.restic import ResticError
-from tests.unit.skiff.backup.fakes import FakeNode
+from tests.unit.skiff.backup.fakes import FakeNode, manifest, saved_volume
 
 
 @pytest.fixture
@@ -98,3 +99,12 @@ def test_a_vanished_backup_is_reported_until_it_is_given_up(site: FakeNode, inde
     site.skiff(f"backup delete {lost.id} --yes")
     assert lost.id not in site.skiff("backup list")
     assert site.warnings() == []
+
+
+def test_the_list_names_all_doubtful_volumes_but_only_some_good_ones(capsys: pytest.CaptureFixture[str]) -> None:
+    good = [saved_volume(f"pvc-{n}", claim=f"shop/{n}", consistency="consistent") for n in range(6)]
+    backup_printing.print_list(
+        [manifest(1, *good, saved_volume("pvc-x", claim="shop/x", consistency="inconsistent"))], 0
+    )
+    volumes = capsys.readouterr().out.split()[-1]
+    assert volumes == "shop/0(consistent),shop/1(consistent),shop/x(inconsistent),+4(consistent)"

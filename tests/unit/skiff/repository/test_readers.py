@@ -16,6 +16,7 @@ import pytest
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
+from contracts.rollbacks import PROGRESS, ROLLBACK_QUOTA, Progress
 from contracts.storage_operations import TRANSFERS, BackupSpec
 from contracts.volume_restores import RESTORES
 from skiff.backup import cluster_backup
@@ -24,7 +25,6 @@ from skiff.lifecycle import teardown
 from skiff.operations import inventory
 from skiff.repository import readers, repository_writer
 from skiff.repository.repository import Backups
-from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA, Progress
 from skiff.repository.saved_objects import VOLUMES, SavedObject
 from skiff.restore.namespace import namespace_restore
 from tests.support.waiting import eventually

@@ -140,3 +140,18 @@ def test_a_new_host_does_not_take_over_a_directory_with_other_files(
     with pytest.raises(CommandError, match="videos"):
         node.restore(volumes_dir=None if is_from_backup else videos.parent)
     assert list(videos.parent.iterdir()) == [videos]
+
+
+def test_the_ways_to_get_the_data_of_a_lost_node_are_named(node: Node) -> None:
+    node.add_to_backup(saved_volume("pvc-5", node="w"), directory("/srv", node="w"))
+    node.restore(overwrite=False)
+    output = "\n".join(node.reports)
+    assert "gone for good, run `skiff volumes failover w`" in output
+    assert f"`skiff restore directory w:/srv --backup={node.backups[0].id} --to=a`" in output
+
+
+@pytest.mark.parametrize("is_new_host", [False, True])
+def test_a_single_node_on_a_new_host_gets_no_advice_about_others(node: Node, is_new_host: bool) -> None:
+    node.plan = dataclasses.replace(node.plan, is_new_incarnation=is_new_host)
+    node.restore()
+    assert any("must join again" in text for text in node.reports) != is_new_host

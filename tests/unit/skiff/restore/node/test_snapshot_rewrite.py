@@ -122,7 +122,7 @@ async def test_a_reboot_of_the_nodes_does_not_continue_and_leaves_no_cordon(snap
     for name, owner in (("a", "earlier"), ("b", "running")):
         metadata = {"name": name, "annotations": {CORDON_ANNOTATION: owner}}
         snapshot.put(NODES + name, "Node", metadata=metadata, spec={"unschedulable": True})
-    await rewrite()
+    assert "`kubectl uncordon a`" in await rewrite()
     assert not snapshot.values[f"{prefix}current".encode()]
     assert [snapshot.get(NODES + name)["spec"].get("unschedulable") for name in "ab"] == [True, None]
 

@@ -9,10 +9,10 @@ import pytest
 
 from apimachinery import Obj
 from contracts.backup_manifests import UNCHECKED, Manifest
+from contracts.rollbacks import PROGRESS, ROLLBACK_QUOTA, Progress
 from contracts.volumes import VOLUMES
 from skiff.backup import cluster_backup, exclusions
 from skiff.errors import CommandError
-from skiff.repository.rollback_progress import PROGRESS, ROLLBACK_QUOTA, Progress
 from skiff.repository.saved_objects import SavedObject
 from skiff.restore.namespace import served_versions
 from skiff.restore.pvc import claim_restore
@@ -31,7 +31,7 @@ class Shop:
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr("os.fsync", lambda _: None)
-        self._node = node = LocalCluster(directory, monkeypatch, FakeRestic.access)
+        self.node = node = LocalCluster(directory, monkeypatch, FakeRestic.access)
         namespace = node.api.add("/api/v1/namespaces", {"metadata": {"name": "shop"}, "status": {"phase": "Active"}})
         self.volume = node.api.add(VOLUMES, persistent_volume("pvc-1", "shop/data", "a"))
         self.volume["spec"]["claimRef"]["uid"] = "1"
@@ -50,25 +50,29 @@ class Shop:
         self.save = AsyncMock(return_value=("bbbb2", []))
         monkeypatch.setattr(served_versions, "convert", AsyncMock(side_effect=lambda saved, *_: (saved, [])))
         monkeypatch.setattr(objects, "read_live", AsyncMock(return_value=self._live))
-        monkeypatch.setattr(operation, "PodQuota", lambda *_: AsyncMock())
+        self.quota, self.restic = AsyncMock(), FakeRestic()
+        monkeypatch.setattr("skiff.repository.repository.Restic", lambda *_, **__: self.restic)
+        monkeypatch.setattr(operation, "PodQuota", lambda *_: self.quota)
         monkeypatch.setattr(operation, "Backups", lambda *_: Mock(find=lambda _: self.saved_state))
         monkeypatch.setattr(cluster_backup, "save_selection", self.save)
         monkeypatch.setattr(claim_restore, "restore_exactly", AsyncMock(side_effect=OverwriteError))
 
-    def add_interrupted_rollback(self, target: str, has_started: bool) -> None:
+    def add_interrupted_rollback(self, target: str, has_started: bool, saved: str = "bbbb2") -> None:
         volumes = frozenset({self.volume["metadata"]["uid"]})
-        progress = Progress(node="a", target=target, saved="bbbb2", volumes=volumes, has_started=has_started)
+        progress = Progress(
+            node="a", target=target, saved=saved, is_unsaved=not saved, volumes=volumes, has_started=has_started
+        )
         annotations = {PROGRESS: msgspec.json.encode(progress).decode()}
         metadata = {"namespace": "shop", "name": ROLLBACK_QUOTA, "annotations": annotations}
         self._live.append(SavedObject("resourcequotas", {"metadata": metadata}))
 
-    async def roll_back(self, excluded: tuple[str, ...] = ()) -> None:
+    async def roll_back(self, excluded: tuple[str, ...] = (), size: int = 0, without_saving: bool = False) -> None:
         """`excluded` is what the backup lacks. Raises OverwriteError, or CommandError if it refuses."""
-        target = manifest(1, saved_volume(excluded=excluded))
+        target = manifest(1, saved_volume(excluded=excluded, allocatedBytes=size))
         context = Mock(options=RestoreOptions(namespace="shop"), stored_objects=self._stored, backups=self.backups)
-        context.backups.repositories = {target.repository: Mock()}
-        request = operation.Request(context=context, manifest=target)
-        rollback = await operation.Rollback(request, self._node.cluster).plan()
+        context.backups.repositories = {target.repository: Mock(access=lambda: FakeRestic.access)}
+        request = operation.Request(context=context, manifest=target, without_saving=without_saving)
+        rollback = await operation.Rollback(request, self.node.cluster).plan()
         if rollback.obstacles:
             raise CommandError("\n".join(rollback.obstacles))
         await rollback.run()
@@ -136,3 +140,47 @@ async def test_a_state_that_was_saved_for_another_backup_must_have_all_that_this
         await shop.roll_back()
     with pytest.raises(OverwriteError):
         await shop.roll_back(excluded=("uploads",))
+
+
+async def test_pods_stop_only_with_the_lease_and_it_lasts_until_the_state_is_saved(shop: Shop) -> None:
+    holders = []
+
+    async def note_holder(*_: object) -> tuple[str, list[str]]:
+        path = f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/skiff-backup-{FakeRestic.access.digest}"
+        holders.append((await shop.node.api.get(path))["spec"]["holderIdentity"])
+        return "bbbb2", []
+
+    shop.quota.create.side_effect = shop.save.side_effect = note_holder
+    with pytest.raises(OverwriteError):
+        await shop.roll_back()
+    await note_holder()
+    assert holders == ["a", "a", ""]
+
+
+async def test_a_read_only_repository_stops_no_pod(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shop.restic, "check_writable", Mock(side_effect=CommandError("read-only file system")))
+    with pytest.raises(CommandError, match=r"(?s)no pod was stopped.*read-only file system.*--without-saving"):
+        await shop.roll_back()
+    assert not shop.quota.mock_calls
+    with pytest.raises(OverwriteError):
+        await shop.roll_back(without_saving=True)
+    assert not shop.save.called
+    assert shop.quota.write.call_args.args[0].is_unsaved
+
+
+async def test_a_node_without_space_stops_no_pod(shop: Shop) -> None:
+    shop.node.layout.default_volumes.mkdir(parents=True, exist_ok=True)
+    with pytest.raises(CommandError, match=r"cannot be downloaded.*too full"):
+        await shop.roll_back(size=1 << 50)
+    assert not shop.quota.mock_calls
+
+
+@pytest.mark.parametrize("target", ["bbbb1", "other"])
+async def test_half_restored_data_are_neither_saved_nor_given_to_pods(shop: Shop, target: str) -> None:
+    shop.add_interrupted_rollback(target, has_started=False, saved="")
+    with pytest.raises(OverwriteError):
+        await shop.roll_back()
+    shop.quota.stop_pods.side_effect = CommandError("a pod does not stop")
+    with pytest.raises(CommandError, match="does not stop"):
+        await shop.roll_back()
+    assert (shop.save.called, shop.quota.remove.called) == (False, False)

@@ -1,0 +1,71 @@
+"""The record of an unfinished `skiff rollback`, which is an annotation of a ResourceQuota in its namespace."""
+
+import re
+from collections.abc import Mapping
+
+import msgspec
+
+from apimachinery import Obj
+from component_base.suggested_commands import shell_command
+
+#: The ResourceQuota that keeps a namespace's pods stopped during `skiff rollback`.
+ROLLBACK_QUOTA = "skiff-rollback"
+PROGRESS = "backup.skiff.dev/rollback"
+#: A rollback sets and removes this annotation of a workload, so that its controller stops backing off.
+WAKE_UP = "backup.skiff.dev/restarted"
+_IDS = re.compile("[0-9a-f]{1,128}")
+
+
+class Progress(msgspec.Struct, frozen=True, kw_only=True):
+    #: The control-plane node that runs the rollback, and the ID of the backup that it goes to.
+    node: str
+    target: str
+    #: The ID of the backup with the state before the rollback. Nothing is changed until that exists.
+    saved: str = ""
+    #: Whether the owner has done without that backup, and the pods have stopped. Then changes begin, too.
+    is_unsaved: bool = False
+    #: The UIDs of the namespace's PersistentVolumes at that time.
+    volumes: frozenset[str] = frozenset()
+    #: Whether objects and data are back, so that pods may have written since.
+    has_started: bool = False
+    #: The `differing_versions` at that time, such as a Service whose node port was taken. Any other is a later change.
+    differing: frozenset[str] = frozenset()
+    #: What the pods said before they were stopped; see `expected_counts` and `moved_tags`.
+    ready: Mapping[str, int] = {}
+    images: Mapping[str, str] = {}
+    #: See `node_pins.choose`.
+    hostnames: Mapping[str, str] = {}
+    #: The UIDs of the Jobs that are suspended meanwhile. Their deleted pods would otherwise count as failures.
+    jobs: frozenset[str] = frozenset()
+
+    @property
+    def may_have_changed(self) -> bool:
+        """Returns whether data or objects may have been replaced, so that the pods must not simply start again."""
+        return bool(self.saved) or self.is_unsaved
+
+
+def read(quota: Obj) -> Progress | None:
+    """Returns the record of a ROLLBACK_QUOTA; None if it is damaged. Whoever can edit the quota may have forged it."""
+    try:
+        return msgspec.json.decode((quota["metadata"].get("annotations") or {}).get(PROGRESS, ""), type=Progress)
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+
+
+def removal_command(namespace: str) -> str:
+    return shell_command("kubectl delete resourcequota -n", namespace, ROLLBACK_QUOTA)
+
+
+def describe_unfinished(namespace: str, progress: Progress | None) -> tuple[str, str]:
+    """Returns the state of a namespace's rollback, and how to end it. Of the record, only backup IDs are quoted."""
+    if progress is None or not (progress.target and _IDS.fullmatch(progress.target + progress.saved)):
+        return (
+            f"ResourceQuota {ROLLBACK_QUOTA} belongs to an unfinished rollback, whose record cannot be read",
+            "an administrator has to repeat that `skiff rollback`; raising the quota starts pods on half-restored data",
+        )
+    state = "its pods may run again" if progress.has_started else "its pods stay stopped"
+    command = shell_command("skiff rollback -n", namespace, f"--backup={progress.target}")
+    advice = f"unless it is still running, continue it with `{command}` and its other flags"
+    if progress.saved:
+        advice += f", or undo it with `{shell_command('skiff rollback -n', namespace, f'--backup={progress.saved}')}`"
+    return f"the rollback to backup {progress.target} is unfinished, and {state}", advice

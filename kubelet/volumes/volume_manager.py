@@ -31,7 +31,7 @@ from kubelet.containers.env import MAX_ENV_FILE_BYTES, expand_env_references
 from kubelet.containers.quantities import quantity_to_int
 from kubelet.containers.resources import pod_cgroup
 from kubelet.pod import Container, EmptyDir, HostPath, Pod, Volume
-from kubelet.volumes import host_mounts
+from kubelet.volumes import host_mounts, restored_directories
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
@@ -164,10 +164,19 @@ class VolumeManager:
         for volume in pod.used_volumes():
             if volume.name in names:
                 try:
+                    await self._check_not_being_restored(volume, self.claimed_volumes(pod.uid).get(volume.name))
                     await self._replace_broken_bind(pod, volume.name)
                     await self._verify(volume, self.claimed_volumes(pod.uid).get(volume.name))
                 except (OSError, ValueError, VolumeError) as error:
                     raise ContainerConfigError(f'volume "{volume.name}" is not available: {error}') from error
+
+    async def _check_not_being_restored(self, volume: Volume, claimed: ClaimedVolume | None) -> None:
+        source = volume.hostPath or (claimed.host_path if claimed else None)
+        path = source.path if source else ""
+        if claimed is not None and claimed.local_pv_name:
+            path = claimed.directory
+        if path and (directories := restored_directories.blocked(self._root)):
+            await run_isolated_with_timeout(path, restored_directories.check, path, directories)
 
     async def _replace_broken_bind(self, pod: Pod, name: str) -> None:
         """Binds a `local` volume's directory again if its filesystem has died and has been mounted anew."""

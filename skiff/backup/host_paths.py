@@ -177,6 +177,7 @@ def submounts(directory: Path, excluded: Sequence[str]) -> list[str]:
 def mounted(layout: Layout, directory: Directory) -> Iterator[Path]:
     """Yields a read-only bind mount of a directory, which has its `name`. Needs the node's backup lock."""
     location = directory.location
+    file_move_journal.check_finished(layout)  # half of a restore must not pass for a good backup
     try:
         if (real := resolve(layout, directory).real) != location.real:
             raise CommandError(f"it now leads to {real}")

@@ -350,6 +350,8 @@ def _restore(
 
 
 def _describe(options: RestoreOptions) -> str:
+    if not (options.file or options.repository):
+        return "the rest of an interrupted restore"
     subject = f"namespace {options.namespace}" if options.namespace else "the cluster"
     if options.claim:
         subject = f"PVC {options.claim} in {subject}"

@@ -22,7 +22,21 @@ from skiff.operations.backup_summary import BackupSummary
 
 #: Below `Layout.restore_staging`: exists while `skiff import` uses that directory.
 IMPORT_STAGING = "import"
+#: The command that completes the journal of a restore. Those of earlier versions name "skiff restore".
+RESTORE_COMMAND = "skiff restore continue"
 Move = tuple[Path, Path]
+
+
+class DirectoryExchange(msgspec.Struct, frozen=True):
+    """A host directory whose entries are replaced. Other users may own its parents, so plain moves are unsafe."""
+
+    #: Real paths: the directory, and the private one that has the download and gets the replaced files.
+    target: str
+    work: str
+    work_owner_and_mode: tuple[int, int]
+    #: The download's name, and the directories below the target that stay.
+    name: str
+    excluded: tuple[str, ...]
 
 
 class FileMoveJournal(msgspec.Struct):
@@ -37,6 +51,8 @@ class FileMoveJournal(msgspec.Struct):
     completed: int = 0
     #: What the command has to report once the moves are complete.
     problems: list[str] = []
+    #: Instead of `moves`. `restore.files.directory_exchange` applies them, and counts its steps in `completed`.
+    directories: list[DirectoryExchange] = []
 
 
 def pending(layout: Layout) -> FileMoveJournal | None:
@@ -79,8 +95,19 @@ def begin(
         sync_filesystem(directory)
     journal = FileMoveJournal(command, subject, [(str(source), str(target)) for source, target in moves], restored)
     journal.problems += problems
-    write_private(layout.move_journal, msgspec.json.encode(journal))
+    save(layout, journal)
     return journal
+
+
+def save(layout: Layout, journal: FileMoveJournal) -> None:
+    """Writes the journal durably. Raises OSError."""
+    write_private(layout.move_journal, msgspec.json.encode(journal))
+
+
+def end(layout: Layout) -> None:
+    """Removes the journal durably, so that the node can start. Raises OSError."""
+    layout.move_journal.unlink(missing_ok=True)
+    sync_directory(layout.state)
 
 
 def complete(layout: Layout, journal: FileMoveJournal, finish: Callable[[], None]) -> None:
@@ -89,10 +116,9 @@ def complete(layout: Layout, journal: FileMoveJournal, finish: Callable[[], None
         for source, target in journal.moves[journal.completed :]:
             move(Path(source), Path(target))
             journal.completed += 1
-            write_private(layout.move_journal, msgspec.json.encode(journal))
+            save(layout, journal)
         finish()
-        layout.move_journal.unlink()
-        sync_directory(layout.state)
+        end(layout)
     except OSError as error:
         raise CommandError(f"{error}; fix this and run `{journal.command}` to continue") from error
 

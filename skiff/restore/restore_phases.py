@@ -35,7 +35,7 @@ from skiff.node.host import node_file_removal, storage_checks
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Phase, Reporter
 from skiff.operations import file_move_journal, inventory
-from skiff.operations.file_move_journal import FileMoveJournal, Move
+from skiff.operations.file_move_journal import RESTORE_COMMAND, FileMoveJournal, Move
 from skiff.pki import incarnation
 from skiff.repository import credentials, manifests, recovery_choice, worker_passwords
 from skiff.repository.catalog import CLUSTER_FILE, IMAGES, Consistency
@@ -43,12 +43,10 @@ from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.repository import Backups
 from skiff.repository.restic import Restic, ResticError
 from skiff.restore import namespace_phases, record_check, restore_source
+from skiff.restore.files import host_path_restore
 from skiff.restore.node import etcd_snapshot, next_steps, node_restore
 from skiff.restore.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions
 from skiff.volumes import volume_data
-
-#: The command that completes the journal of a restore, and its name in the journals of earlier versions.
-COMMAND, _FORMER_COMMAND = "skiff restore continue", "skiff restore"
 
 
 def run(
@@ -79,8 +77,12 @@ def run(
             )
     has_source = options.file or options.repository
     interrupted = file_move_journal.pending(layout)
-    if interrupted is not None:
-        if interrupted.command not in (COMMAND, _FORMER_COMMAND):
+    if interrupted is not None and interrupted.directories:
+        host_path_restore.complete_interrupted(layout, interrupted, report)
+        if not has_source:
+            return interrupted.problems
+    elif interrupted is not None:
+        if interrupted.command not in (RESTORE_COMMAND, "skiff restore"):
             file_move_journal.check_finished(layout)
         report("completing the interrupted restore")
         _complete(layout, interrupted)
@@ -469,7 +471,9 @@ def _apply(context: RestoreContext) -> None:
     if moves:
         summary = plan.backup.summary if plan else None
         problems = _problems_if_interrupted(context)
-        _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary, problems))
+        _complete(
+            layout, file_move_journal.begin(layout, RESTORE_COMMAND, repr(context.options), moves, summary, problems)
+        )
     if context.overwritten:
         context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes local`")
 

@@ -14,8 +14,11 @@ import pytest
 from apimachinery import Obj
 from component_base import privileges
 from component_base.durability import write_private
+from skiff.backup import host_paths
+from skiff.errors import CommandError
 from skiff.node.host import mounts
 from skiff.operations.backup_summary import BackupSummary
+from skiff.restore.files import directory_exchange
 from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
 
@@ -33,7 +36,8 @@ def node(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPat
         pytest.skip("needs root")
     node = FakeNode(tmp_path_factory.mktemp("node"), monkeypatch)
     monkeypatch.setattr("skiff.restore.files.host_directories.Restic", lambda *_, **__: node.restic)
-    monkeypatch.setattr("skiff.restore.files.host_path_restore.sync_filesystem", lambda _: None)
+    for module in ("host_path_restore", "directory_exchange"):
+        monkeypatch.setattr(f"skiff.restore.files.{module}.sync_filesystem", lambda _: None)
     node.skiff(f"backup schedule set --include-path={app}")
     return node
 
@@ -82,6 +86,17 @@ def test_the_download_of_a_killed_restore_is_removed(node: FakeNode, app: Path) 
         write_private(work / path, b"left")
     node.skiff(f"restore directory {app} --yes")
     assert sorted(work.rglob("*")) == [work / "files", work / "files/file"]
+
+
+def test_half_of_a_restore_is_not_backed_up(node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:  # it fails after the files have moved aside, and so does undoing that
+        patch.setattr(directory_exchange._Steps, "_record", Mock(side_effect=OSError("no space left")))
+        assert "`skiff restore continue`" in node.skiff(f"restore directory {app} --yes", 1)
+    assert not os.listdir(app)
+    with pytest.raises(CommandError, match="`skiff restore continue`"), host_paths.mounted(node.layout, Mock()):
+        pass
+    node.skiff("restore continue")
+    assert (app / "db/file").exists()
 
 
 def writer(path: Path, *claims: str, namespace: str = "shop") -> Obj:

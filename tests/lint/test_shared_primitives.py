@@ -24,7 +24,7 @@ RENAMES = {
     "cri_shim/images/repair.py": "moves files of any type",
     "kubelet/volumes/atomic_writer.py": "switches the ..data link, as upstream does",
     "skiff/backup/capture/changes.py": "assembles a volume in a staging directory, which is synced as a whole",
-    "skiff/restore/files/host_path_restore.py": "exchanges all entries of a directory, and then syncs its filesystem",
+    "skiff/restore/files/directory_exchange.py": "exchanges all entries of a directory, and then syncs its filesystem",
     "skiff/node/sandbox/mirror.py": "prepares files and sockets outside the component's reach",
     "skiff/repository/relay/backends.py": "renames and syncs through a descriptor, so that no link is followed",
 }

@@ -21,7 +21,6 @@ from skiff.node.workflow import Reporter
 from skiff.operations import cluster
 from skiff.operations.cluster import Cluster, is_ready
 from skiff.repository import manifests, saved_volumes
-from skiff.repository.catalog import Consistency
 from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.repository import Backups, prune_lock
 from skiff.repository.restic import Restic
@@ -151,11 +150,7 @@ class DirectoryRestore:
         else:
             with prune_lock(self.layout, self.report, is_reader=True):
                 cluster.run(self.layout, self.report, partial(restore, *arguments))
-        problems = [
-            f"{request.target} is marked {request.saved} in the backup; check its databases before you start its pods"
-            for request in self.requests
-            if request.saved.flaw or request.saved.consistency != Consistency.CONSISTENT
-        ]
+        problems = host_path_restore.describe_flaws(self.requests)
         if self.requests[0].target.node != self.source:
             try:
                 problems += cluster.run(self.layout, self.report, self._describe_pinned_workloads)

@@ -1,9 +1,7 @@
 """Restores directories of this host from a backup, and keeps what they had. Functions raise CommandError or OSError.
 
-The download goes into a private directory next to the target, or inside it if the target is a mount point. Then the
-target's entries move into that directory, and the new ones take their place. The target itself stays, with its
-excluded directories, since it may be a mount point or somebody's working directory. Everything is reached by
-descriptor, since other users may own the parents.
+The download goes into a private directory next to the target, or inside it if the target is a mount point.
+`directory_exchange` then puts it into place. All is reached by descriptor, since other users may own the parents.
 """
 
 import errno
@@ -21,28 +19,26 @@ from pathlib import Path
 
 import msgspec
 
-from component_base import xattrs
 from component_base.clock import SystemClock
 from component_base.durability import sync_filesystem
 from component_base.safe_paths import is_mount_point, pinned_directory, private_directory, remove_tree, walk_tree
 from contracts.storage_operations import HostPath
-from skiff.backup import coverage, exclusions, host_paths
+from skiff.backup import coverage, host_paths
 from skiff.backup.capture.scan import walk
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import mounts
-from skiff.operations import inventory
+from skiff.operations import file_move_journal, inventory
+from skiff.operations.file_move_journal import DirectoryExchange, FileMoveJournal
 from skiff.repository import file_destination
-from skiff.repository.catalog import VolumeBackup
+from skiff.repository.catalog import Consistency, VolumeBackup
 from skiff.repository.disk_reserve import NoSpaceError
 from skiff.repository.restic import Restic
 from skiff.repository.restic_output import describe_unreadable
+from skiff.restore.files import directory_exchange
+from skiff.restore.files.directory_exchange import DOWNLOAD, FILES, KEPT, entries
 from skiff.volumes import volume_data
-
-#: Begins the name of the directory that has a download, and afterwards what that has replaced.
-KEPT = ".skiff-replaced-"
-_DOWNLOAD, _FILES = "download", "files"
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -87,13 +83,13 @@ def check(layout: Layout, request: Request) -> Content:
         _check_space(request, real)
     if not real.exists():
         return Content.MISSING
-    found = (info for name in _entries(real) for _, info in walk(real / name))
+    found = (info for name in entries(real) for _, info in walk(real / name))
     return Content.EMPTY if all(stat.S_ISDIR(info.st_mode) for info in found) else Content.FILES
 
 
 def _check_space(request: Request, real: Path) -> None:
     place = _place_of_download(real)
-    if any(place.glob(f"{KEPT}*/{_DOWNLOAD}/{request.name}")):  # the restore first frees that space
+    if any(place.glob(f"{KEPT}*/{DOWNLOAD}/{request.name}")):  # the restore first frees that space
         return
     free = shutil.disk_usage(next(filter(Path.exists, (place, *place.parents)))).free
     if (size := request.saved.allocated_bytes) > free:
@@ -102,25 +98,50 @@ def _check_space(request: Request, real: Path) -> None:
 
 def restore(layout: Layout, restic: Restic, requests: Sequence[Request], report: Callable[[str], None]) -> None:
     """Downloads all directories before it changes any, and undoes a failed exchange. Needs the node's backup lock."""
+    if (journal := file_move_journal.pending(layout)) and journal.directories:
+        complete_interrupted(layout, journal, report)
+    file_move_journal.check_finished(layout)
     host_paths.unmount_leftovers(layout)
     _check_links_exist([request.target for request in requests])
-    _check_unused(layout, requests)
+    directories = [host_paths.Directory(request.target, request.saved.excluded) for request in requests]
+    _check_unused(layout, directories)
     for request in requests:
         _remove_abandoned_downloads(request)
     with ExitStack() as stack:
-        staged = [stack.enter_context(_download(layout, restic, request, report)) for request in requests]
-        _check_unused(layout, requests)  # again, since that may have taken hours
-        exchange = _Exchange(stack)
-        with exchange.undo:
-            for request, (target, work) in zip(requests, staged, strict=True):
-                if _entries(target):
-                    kept = work.resolve() / _FILES
-                    report(f"the files that {request.target} had move to {kept}, until you remove them")
-                exchange.replace(target, work / _DOWNLOAD / request.name, work / _FILES, request.saved.excluded)
-            exchange.undo.pop_all()
-        for request, (target, _) in zip(requests, staged, strict=True):
-            sync_filesystem(target)
-            report(f"{request.target} is restored")
+        opened = [stack.enter_context(_download(layout, restic, request, report)) for request in requests]
+        exchanges = [_plan_exchange(request, *paths) for request, paths in zip(requests, opened, strict=True)]
+        for exchange, (target, _) in zip(exchanges, opened, strict=True):
+            if entries(target):
+                report(f"the files that {exchange.target} had move to {exchange.work}/{FILES}, until you remove them")
+        check_again = partial(_check_unused, layout, directories)  # the download may have taken hours
+        directory_exchange.run(layout, exchanges, opened, describe_flaws(requests), check_again)
+    for request in requests:
+        report(f"{request.target} is restored")
+
+
+def complete_interrupted(layout: Layout, journal: FileMoveJournal, report: Callable[[str], None]) -> None:
+    """Finishes the exchange of a killed `restore`. Needs the node's backup lock."""
+    node = settings.require(layout).node_name
+    directories = [host_paths.Directory(HostPath(node=node, path=e.target), e.excluded) for e in journal.directories]
+    directory_exchange.resume(layout, journal, partial(_check_unused, layout, directories))
+    for exchange in journal.directories:
+        kept = f"; the files that it had are in {exchange.work}/{FILES}" if os.path.exists(exchange.work) else ""
+        report(f"the interrupted restore of {exchange.target} is complete{kept}")
+
+
+def describe_flaws(requests: Sequence[Request]) -> list[str]:
+    return [
+        f"{request.target} is marked {request.saved} in the backup; check its databases before you start its pods"
+        for request in requests
+        if request.saved.flaw or request.saved.consistency != Consistency.CONSISTENT
+    ]
+
+
+def _plan_exchange(request: Request, target: Path, work: Path) -> DirectoryExchange:
+    owner_and_mode = work.stat().st_uid, work.stat().st_mode
+    return DirectoryExchange(
+        str(target.resolve()), str(work.resolve()), owner_and_mode, request.name, request.saved.excluded
+    )
 
 
 def _place_of_download(real: Path) -> Path:
@@ -135,8 +156,8 @@ def _remove_abandoned_downloads(request: Request) -> None:
         with suppress(OSError), pinned_directory("/", path.parts[1:]) as work:
             info = work.stat()
             is_ours = info.st_uid == os.geteuid() and not info.st_mode & 0o077
-            if is_ours and (work / _DOWNLOAD / request.name).exists():
-                remove_tree(work / _DOWNLOAD)
+            if is_ours and (work / DOWNLOAD / request.name).exists():
+                remove_tree(work / DOWNLOAD)
 
 
 @contextmanager
@@ -154,7 +175,7 @@ def _download(
         try:
             report(f"downloading {request.target}")
             _extract(layout, restic, request, work)
-            if not (files := work / _DOWNLOAD / request.name).is_dir():
+            if not (files := work / DOWNLOAD / request.name).is_dir():
                 raise CommandError(f"the backup of {request.target} is not a directory")
             if request.is_untrusted:
                 _drop_privileges(files)
@@ -162,10 +183,11 @@ def _download(
             with pinned_directory(parent, real.relative_to(place).parts, 0o700) as target:
                 yield target, work
         finally:
-            remove_tree(work / _DOWNLOAD)
-            for directory in (work / _FILES, parent / name):
-                with suppress(OSError):  # unless it has replaced files
-                    directory.rmdir()
+            if not layout.move_journal.exists():  # otherwise the exchange has to be completed
+                remove_tree(work / DOWNLOAD)
+                for directory in (work / FILES, parent / name):
+                    with suppress(OSError):  # unless it has replaced files
+                        directory.rmdir()
 
 
 def _extract(layout: Layout, restic: Restic, request: Request, work: Path) -> None:
@@ -177,55 +199,12 @@ def _extract(layout: Layout, restic: Restic, request: Request, work: Path) -> No
     room = shutil.disk_usage(work).free
     with host_paths.bind_mount(layout, work, request.name, read_only=False) as point:  # restic works by path
         try:
-            unreadable = volume_data.extract(restic, request.saved, request.name, point / _DOWNLOAD, room)
+            unreadable = volume_data.extract(restic, request.saved, request.name, point / DOWNLOAD, room)
         except NoSpaceError as error:
             reason = str(error).replace(str(point.resolve()), str(work.resolve().parent))
             raise CommandError(f"{request.target} is not restored: {reason}") from error
     if unreadable:
         raise CommandError(f"{request.target} is not restored: {describe_unreadable(unreadable)}")
-
-
-def _entries(directory: Path) -> set[str]:
-    return {name for name in os.listdir(directory) if name != "lost+found" and not name.startswith(KEPT)}
-
-
-class _Exchange:
-    """Replaces the entries of directories. `descriptors` must stay open for as long as `undo`."""
-
-    def __init__(self, descriptors: ExitStack) -> None:
-        self._descriptors = descriptors
-        self.undo = ExitStack()
-
-    def replace(self, target: Path, new: Path, kept: Path, excluded: Sequence[str]) -> None:
-        """Moves the entries of `target` to `kept`, and those of `new` to `target`. The `excluded` directories stay."""
-        kept.mkdir()
-        exclusions.copy_owner_and_mode(target, kept)
-        times, remaining = new.stat(), set()
-        for name in sorted(_entries(target)):
-            inner = [path.partition("/")[2] for path in excluded if path.partition("/")[0] == name]
-            is_displaced = os.path.lexists(new / name) and not stat.S_ISDIR((new / name).lstat().st_mode)
-            if not inner or is_displaced or not stat.S_ISDIR((target / name).lstat().st_mode):
-                self._move(target / name, kept / name)
-                continue
-            remaining.add(name)
-            if "" not in inner:
-                child = self._descriptors.enter_context(pinned_directory(target, [name]))
-                if not (new / name).exists():
-                    (new / name).mkdir()
-                    exclusions.copy_owner_and_mode(child, new / name)
-                self.replace(child, new / name, kept / name, inner)
-        # Before the files, which only their directory's mode may protect.
-        self.undo.callback(exclusions.copy_owner_and_mode, kept, target)
-        exclusions.copy_owner_and_mode(new, target)
-        for name in _entries(new) - remaining:
-            self._move(new / name, target / name)
-        for attribute in set(os.listxattr(new)) - {os.fsdecode(xattrs.SELINUX_LABEL)}:
-            os.setxattr(target, attribute, os.getxattr(new, attribute))
-        os.utime(target, ns=(times.st_atime_ns, times.st_mtime_ns))
-
-    def _move(self, source: Path, target: Path) -> None:
-        os.rename(source, target)
-        self.undo.callback(os.rename, target, source)
 
 
 def _drop_privileges(tree: Path) -> None:
@@ -255,19 +234,18 @@ def _check_links_exist(targets: Sequence[HostPath]) -> None:
             raise CommandError(f"{inner} was behind a symbolic link in {outer}; restore that directory alone first")
 
 
-def _check_unused(layout: Layout, requests: Sequence[Request]) -> None:
+def _check_unused(layout: Layout, directories: Sequence[host_paths.Directory]) -> None:
     if not mounts.component_mounts(layout):  # then no pod runs, and the API need not either
         return
     config = settings.require(layout)
     pods = inventory.call_api(config, layout, partial(inventory.list_active_node_pods, config.node_name))
     volumes = coverage.by_claim(inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods)))
-    for request in requests:
-        directory = host_paths.Directory(request.target, request.saved.excluded)
+    for directory in directories:
         for pod in pods:
             namespace = pod["metadata"]["namespace"]
             named = [mount for mount in coverage.mounts(namespace, pod["spec"], volumes) if mount.source]
             if any(map(directory.is_needed_by, (*named, *map(_with_real_path, named)))):
                 raise CommandError(
-                    f"pod {namespace}/{pod['metadata']['name']} uses {request.target}; "
+                    f"pod {namespace}/{pod['metadata']['name']} uses {directory.location}; "
                     "stop it and run this again, or use `skiff rollback`"
                 )

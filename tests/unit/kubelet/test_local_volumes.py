@@ -15,7 +15,7 @@ from contracts.volumes import PROVISIONED_BY
 from kubelet.containers.config_inputs import ContainerConfigError
 from kubelet.node import eviction_policy
 from kubelet.pod import Pod
-from kubelet.volumes import host_mounts, mounts
+from kubelet.volumes import host_mounts, mounts, restored_directories
 from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_manager import VolumeManager
@@ -71,6 +71,19 @@ async def test_no_container_starts_until_a_lost_disk_is_back(kind: str, tmp_path
     with pytest.raises(ContainerConfigError, match="not available"):
         await manager.verify(pod(), pod().spec.containers[0])
     mount_disk(data.parent)
+    assert (await start(manager, pod()) / "file").read_text() == "kept"
+
+
+@pytest.mark.parametrize("kind", ["local", "hostPath"])
+async def test_no_container_starts_on_a_directory_that_is_being_restored(kind: str, tmp_path: Path, data: Path) -> None:
+    manager = volumes(tmp_path, data, kind, mounts, **{kind: {"path": str(data)}})
+    await manager.set_up(pod(), ())
+    (root := tmp_path / "root").mkdir(exist_ok=True)
+    for directory in (data, data.parent, data / "inner"):
+        restored_directories.block(root, ["/other", str(directory)])
+        with pytest.raises(ContainerConfigError, match="`skiff restore continue`"):
+            await manager.verify(pod(), pod().spec.containers[0])
+    restored_directories.block(root, [f"{data}2"])
     assert (await start(manager, pod()) / "file").read_text() == "kept"
 
 

@@ -16,7 +16,7 @@ from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.host import mounts
 from skiff.repository.catalog import VolumeBackup
-from skiff.restore.files import file_extraction, host_path_restore
+from skiff.restore.files import directory_exchange, file_extraction, host_path_restore
 from skiff.restore.rollback.operation import Rollback
 from tests.unit.skiff.backup.fakes import FakeNode, shop_pod
 
@@ -40,7 +40,8 @@ def test_a_directory_is_not_replaced_under_a_pod_that_has_started_meanwhile(
     (app := tmp_path / "app").mkdir()
     (app / "file").write_text("new")
     monkeypatch.setattr(host_path_restore, "_extract", download)
-    monkeypatch.setattr(host_path_restore, "sync_filesystem", lambda _: None)
+    for module in (host_path_restore, directory_exchange):
+        monkeypatch.setattr(module, "sync_filesystem", lambda _: None)
     monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of a pod"])
     request = host_path_restore.Request("host-1", VolumeBackup(), HostPath(node="a", path=str(app)))
     with pytest.raises(CommandError, match="pod shop/app uses") if is_used else nullcontext():

@@ -42,9 +42,9 @@ from skiff.repository.catalog import CLUSTER_FILE, IMAGES, Consistency
 from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.repository import Backups
 from skiff.repository.restic import Restic, ResticError
-from skiff.restore import namespace_phases, record_check, restore_source
+from skiff.restore import namespace_phases, next_steps, record_check, restore_source
 from skiff.restore.files import host_path_restore
-from skiff.restore.node import etcd_snapshot, next_steps, node_restore
+from skiff.restore.node import etcd_snapshot, node_restore
 from skiff.restore.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions
 from skiff.volumes import volume_data
 

@@ -82,7 +82,7 @@ def mounted(directory: Path) -> list[str]:
 def test_an_emptied_directory_stops_commands_and_restarts(layout: Layout, lost: str, component: str) -> None:
     shutil.rmtree(layout.state / lost)
     (layout.state / lost / "lost+found").mkdir(parents=True)
-    with pytest.raises(CommandError, match=r"missing.*`skiff restore cluster`"):
+    with pytest.raises(CommandError, match=r"missing.*`skiff restore (cluster|volumes)`"):
         storage_checks.check(layout)
     with pytest.raises(CommandError, match="missing"):
         storage_checks.check_before_component_start(NODE, layout, component)

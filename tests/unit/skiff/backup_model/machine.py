@@ -456,7 +456,7 @@ class BackupMachine(RuleBasedStateMachine):
             if volume and is_failover:
                 plan = self.run(commands.plan_failover(self.cluster, backups, volume, wanted.name))
             else:
-                flags = {"snapshot": self.last_backup_of(claim).id, "copies": {claim: wanted.name}}
+                flags = {"backup_id": self.last_backup_of(claim).id, "copies": {claim: wanted.name}}
                 plan = self.run(commands.plan_restore(self.cluster, backups, claim, **flags))
         self.execute(plan, wanted)
 

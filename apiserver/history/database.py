@@ -70,10 +70,11 @@ COMMIT;
 """
 #: The first diagnosis that has a log stays: after a restart, the same exit may be diagnosed again without one.
 _IS_UNDIAGNOSED = "SELECT 1 FROM entries WHERE id = :id AND NOT EXISTS (SELECT 1 FROM excerpts WHERE id = :id)"
+#: An entry with a revision is final, as in `Pending.add`.
 _UPSERT = """
 INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (id) DO UPDATE SET round = excluded.round, end_time = excluded.end_time, body = excluded.body
-WHERE body != excluded.body
+WHERE body != excluded.body AND NOT coalesce(json_extract(CAST(body AS TEXT), '$.revision'), 0)
 """
 #: Limits each `group`. Within one, the `member` with the most entries loses its oldest.
 _TRIM = """

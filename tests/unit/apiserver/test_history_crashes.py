@@ -14,13 +14,14 @@ from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
 from apiserver.history import crashes, database, entries, queries, rows
-from apiserver.history.batch import Batch, Diagnosis, Record, Tier
+from apiserver.history.batch import Batch, Diagnosis, Pending, Record, Tier
 from apiserver.history.database import Database
 from apiserver.history.diagnose import diagnose
 from apiserver.history.sources import Sources
 from apiserver.history.tracker import Tracker
 from contracts.history import Entry
 from diagnostics.why.exit_snapshot import ExitSnapshot
+from skiff.ctl.commands import timeline
 from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.test_history import EVENT, EVERYTHING, NOW, tracked
 
@@ -36,6 +37,20 @@ def test_a_crash_loop_is_one_row_with_its_first_diagnosis() -> None:
     (row,) = rows.to_rows([replace(PROBLEM, end=NOW + 500, ongoing=True), BACK_OFF, probe, *exits])
     assert (row.start, row.end, row.count, row.log, row.ongoing) == (NOW, NOW + 300, 4, ("first",), True)
     assert [entry.reason for entry in row.related] == ["Unhealthy", "BackOff", "PodsNotReady"]
+
+
+@pytest.mark.parametrize("run_seconds", [90, 599])
+def test_a_loop_that_is_slow_to_crash_is_one_row(run_seconds: int) -> None:
+    """The kubelet waits five minutes before each run. Another exit code after such a pause is another incident."""
+    times = [NOW + number * (300 + run_seconds) for number in range(40)]
+    exits = [replace(EXIT, start=time, end=time) for time in times]
+    exits[-1] = replace(exits[-1], message="container app exited with code 9")
+    assert [row.count for row in rows.to_rows(exits)] == [1, 39]
+
+
+def test_a_printed_row_names_each_related_reason_once() -> None:
+    (row,) = rows.to_rows([*LOOP, BACK_OFF, PROBLEM, replace(PROBLEM, start=NOW + 200, end=NOW + 300)])
+    assert list(timeline._details(row)) == ["  related: BackOff (x9), PodsNotReady (x2)"]
 
 
 @pytest.mark.parametrize(
@@ -126,8 +141,8 @@ class Recording:
         self.reads += 1
         return log_at(self.clock.monotonic(), "fatal: no config") if self.is_reachable else None
 
-    def crash(self, name: str, namespace: str = "shop", owner: str = "", container: str = "app") -> None:
-        ended = {"exitCode": 1, "finishedAt": timestamps.format(self.clock.now())}
+    def crash(self, name: str, namespace: str = "shop", owner: str = "", container: str = "app", code: int = 1) -> None:
+        ended = {"exitCode": code, "finishedAt": timestamps.format(self.clock.now())}
         pod = self.objects.put(
             "pods",
             name,
@@ -156,12 +171,19 @@ def recording(monkeypatch: pytest.MonkeyPatch) -> Recording:
 
 async def test_a_loop_is_diagnosed_at_its_start_and_then_rarely(recording: Recording) -> None:
     counts = []
-    for seconds in (0, 10, 300, 300, 300, 300, 3600):
+    for seconds in (0, 10, 300, 420, 300, 300, 3600):
         recording.clock.advance(seconds)
         recording.crash("web")
         counts.append(len(await recording.diagnosed()))
     assert counts == [1, 0, 0, 0, 1, 0, 1]
     assert len(recording.early_writes) == 4, "only the two starts and their diagnoses are written at once"
+
+
+async def test_each_row_has_a_diagnosis(recording: Recording) -> None:
+    for code in (1, 2):
+        recording.crash("web", code=code)
+        assert await recording.diagnosed()
+        recording.clock.advance(420)
 
 
 async def test_500_pods_of_one_workload_get_a_few_diagnoses(recording: Recording) -> None:
@@ -215,6 +237,18 @@ def test_an_excerpt_survives_a_replay_and_goes_with_its_entry(tmp_path: Path) ->
         assert "private" not in repr(connection.execute("SELECT * FROM entries").fetchall())
         connection.execute("DELETE FROM entries")
         assert not connection.execute("SELECT * FROM excerpts").fetchall()
+
+
+def test_an_exit_keeps_its_revision_if_it_is_seen_again_without_its_replica_set(tmp_path: Path) -> None:
+    first, again = (Record(Tier.NEW_NAMESPACES, replace(EXIT, revision=number)) for number in (3, 0))
+    with closing(Database(tmp_path)) as saved:
+        for records in ((first, again), (again,)):
+            pending = Pending()
+            for record in records:
+                pending.add("key", record, NOW)
+            saved.write(pending.snapshot(), b"{}", NOW)
+            ((row,), _, _), _ = saved.read(Batch({}, []), partial(queries.read_entries, EVERYTHING))
+            assert row.revision == 3
 
 
 def test_deleted_excerpts_leave_no_trace_in_the_files(tmp_path: Path) -> None:

@@ -35,19 +35,18 @@ from skiff.node.host import node_file_removal, storage_checks
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Phase, Reporter
 from skiff.operations import file_move_journal, inventory
-from skiff.operations.file_move_journal import FileMoveJournal, Move
+from skiff.operations.file_move_journal import RESTORE_COMMAND, FileMoveJournal, Move
 from skiff.pki import incarnation
 from skiff.repository import credentials, manifests, recovery_choice, worker_passwords
 from skiff.repository.catalog import CLUSTER_FILE, IMAGES, Consistency
 from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.repository import Backups
 from skiff.repository.restic import Restic, ResticError
-from skiff.restore import namespace_phases, record_check, restore_source
+from skiff.restore import namespace_phases, next_steps, record_check, restore_source
+from skiff.restore.files import host_path_restore
 from skiff.restore.node import etcd_snapshot, node_restore
 from skiff.restore.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions
 from skiff.volumes import volume_data
-
-COMMAND = "skiff restore"
 
 
 def run(
@@ -72,14 +71,23 @@ def run(
             options.repository.password
         ):  # it may take over another worker's volumes
             worker_passwords.check_owner(options.repository.password, current.role, current.node_name)
-        options = replace(options, volumes_only=True)
+        if not options.volumes_only:
+            raise CommandError(
+                "this host is a worker; run this on a control-plane node, or `skiff restore volumes` for its volumes"
+            )
     has_source = options.file or options.repository
     interrupted = file_move_journal.pending(layout)
-    if interrupted is not None:
-        if interrupted.command != COMMAND:
+    if interrupted is not None and interrupted.directories:
+        host_path_restore.complete_interrupted(layout, interrupted, report)
+        if not has_source:
+            return interrupted.problems
+    elif interrupted is not None:
+        if interrupted.command not in (RESTORE_COMMAND, "skiff restore"):
             file_move_journal.check_finished(layout)
         report("completing the interrupted restore")
         _complete(layout, interrupted)
+        if interrupted.restored is not None:
+            report(next_steps.JOIN_AGAIN)
         if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
             return interrupted.problems
         if not has_source:
@@ -88,14 +96,14 @@ def run(
                 "the volumes are in place; repeat the original command with --keep-volumes to restore the rest",
             ]
     if not has_source:
-        raise CommandError("pass a backup file or --repository; `skiff backup list --files` shows the scheduled files")
+        raise CommandError("no restore was interrupted while it moved files; repeat the original command")
     backups = backups or Backups([options.repository] if options.repository else [], report)
     phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
     if options.namespace or options.volumes_only:
         if options.node == settings.require(layout).node_name:
             options = replace(options, node="")
         phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
-        if options.node and restore_source.is_of_this_cluster(layout, backups, options.snapshot):
+        if options.node and restore_source.is_of_this_cluster(layout, backups, options.backup_id):
             phases = OTHER_NODE_PHASES
     node_file_removal.record_preexisting(layout)
     context = RestoreContext(layout, options, confirm, report, restore_in_cluster, backups, has_host_files)
@@ -109,7 +117,7 @@ def _select(context: RestoreContext) -> None:
     manifest, node = restore_source.select(context)
     context.manifest, context.source = manifest, manifests.node_part(manifest, node)
     context.report(f"backup {manifest.short_id} of {timestamps.format(manifest.time)}, in {manifest.repository}")
-    if not context.options.snapshot:
+    if not context.options.backup_id:
         context.problems += context.backups.repositories[manifest.repository].describe_unreadable()
     for warning in context.backups.describe_missed(manifest.clusterId)[-3:]:
         context.report(f"warning: {warning}")
@@ -157,10 +165,10 @@ def _fetch_node_files(context: RestoreContext, manifest: Manifest) -> None:
             restic.restore(source.id, [CLUSTER_FILE], staging)
     except ResticError as error:
         earlier = restore_source.earlier_backup(context)
-        choice = f"--snapshot {earlier.short_id}" if earlier else "another backup"
+        choice = f"--backup {earlier.short_id}" if earlier else "another backup"
         raise CommandError(
             f"{error}\nRestore {choice} instead. "
-            f"`--volumes-only --snapshot {manifest.short_id}` then restores the volumes of this one"
+            f"`skiff restore volumes --backup {manifest.short_id}` then restores the volumes of this one"
         ) from error
     try:
         restic.restore(source.id, [IMAGES], staging)
@@ -300,7 +308,7 @@ def _alternative(context: RestoreContext, name: str) -> str:
     earlier = restore_source.earlier_backup(context, name)
     if earlier is None:
         return ""
-    return f"; `--snapshot {earlier.short_id}` takes its good backup from {timestamps.format(earlier.time)}"
+    return f"; `--backup {earlier.short_id}` takes its good backup from {timestamps.format(earlier.time)}"
 
 
 def _check_unused(context: RestoreContext) -> None:
@@ -409,7 +417,7 @@ def _check_excluded_can_stay(context: RestoreContext) -> None:
             claim = context.source.volumes[name]
             raise CommandError(
                 f"nothing was restored, since PVC {claim} would lose its excluded directories; pass "
-                f"`{shell_command('--skip-volume', claim)}`, and restore it with --pvc once the node runs"
+                f"`{shell_command('--skip-volume', claim)}`, and use `skiff restore pvc` once the node runs"
             )
 
 
@@ -436,11 +444,11 @@ def _name_host_directories(context: RestoreContext) -> None:
             continue
         # On a new host, its files may be those of a fresh checkout.
         if not (context.plan and context.plan.is_new_incarnation) and context.has_host_files(context, entry):
-            context.report(f"{entry.label} keeps its present files; `skiff restore --host-path` restores it")
+            context.report(f"{entry.label} keeps its present files; `skiff restore directory` restores it")
         elif entry.snapshot:
             missing.append(entry)
         else:
-            context.problems.append(f"{entry.label} is not in this backup; `skiff restore --host-path` finds another")
+            context.problems.append(f"{entry.label} is not in this backup; `skiff restore directory` finds another")
     if missing:
         command = restore_source.host_path_command(context, missing)
         context.problems.append(f"its host directories are not restored; before their pods start, run `{command}`")
@@ -463,7 +471,9 @@ def _apply(context: RestoreContext) -> None:
     if moves:
         summary = plan.backup.summary if plan else None
         problems = _problems_if_interrupted(context)
-        _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary, problems))
+        _complete(
+            layout, file_move_journal.begin(layout, RESTORE_COMMAND, repr(context.options), moves, summary, problems)
+        )
     if context.overwritten:
         context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes local`")
 
@@ -495,30 +505,6 @@ def _import_images(context: RestoreContext) -> None:
             context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
 
 
-def _report(context: RestoreContext) -> None:
-    config = settings.require(context.layout)
-    present = set(LocalPathVolumeStore(context.volumes_directory).names())
-    listed = set(context.backup.summary.volumes)
-    context.report(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
-    if absent := listed - present:
-        context.report(
-            f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
-            "for each node that has lost volumes, run `skiff restore --volumes-only --node NAME` here"
-        )
-    context.report("volumes that are newer than the backup keep their data; see `skiff volumes local` on each node")
-    context.report("it was not checked whether the applications run; after the start, see `skiffctl why -A`")
-    if context.options.overwrite and context.manifest:
-        for node in sorted({v.node for v in context.manifest.volumes if v.claimUid} - {context.source.node}):
-            command = shell_command(
-                "skiff restore --volumes-only --overwrite-volumes",
-                f"--node={node}",
-                f"--snapshot={context.manifest.id}",
-            )
-            context.report(f"warning: the volumes of node {node} are not overwritten; `{command}` does that later")
-    if context.manifest and not credentials.load(context.layout):
-        context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
-
-
 _FETCH, _DOWNLOAD, _APPLY = Phase("fetch", _fetch), Phase("download", _download), Phase("apply", _apply)
 _CHOOSE_VOLUMES, _CHECK_UNUSED = Phase("choose-volumes", _choose_volumes), Phase("check-unused", _check_unused)
 _STOP, _IMAGES = Phase("stop-node", _stop_node), Phase("import-images", _import_images)
@@ -532,7 +518,7 @@ NODE_PHASES = (
     _DOWNLOAD,
     _STOP,
     _APPLY,
-    Phase("report", _report),
+    Phase("report", next_steps.report),
     _DIRECTORIES,
 )
 VOLUMES_ONLY_PHASES = (

@@ -21,7 +21,6 @@ from skiff.node.workflow import Reporter
 from skiff.operations import cluster
 from skiff.operations.cluster import Cluster, is_ready
 from skiff.repository import manifests, saved_volumes
-from skiff.repository.catalog import Consistency
 from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.repository import Backups, prune_lock
 from skiff.repository.restic import Restic
@@ -34,7 +33,7 @@ from skiff.restore.restore_context import RestoreContext
 
 @dataclass(frozen=True)
 class Options:
-    snapshot: str = ""
+    backup_id: str = ""
     #: Another [NODE:]DIRECTORY, and another node for the same directories.
     target: str = ""
     node: str = ""
@@ -103,7 +102,7 @@ def _restore_here(
 
 @dataclass(frozen=True)
 class DirectoryRestore:
-    """`skiff restore --host-path`. For this host's directories, the node need not be running."""
+    """`skiff restore directory`. For this host's directories, the node need not be running."""
 
     layout: Layout
     backups: Backups
@@ -119,8 +118,8 @@ class DirectoryRestore:
         own = settings.require(layout).node_name
         locations = list(dict.fromkeys(host_paths.parse(path, own) for path in paths))
         if len({location.node for location in locations}) > 1 or (options.target and len(locations) > 1):
-            raise CommandError("--host-path: pass the directories of one node, and only one with --as")
-        manifest, entries = saved_volumes.find(layout, backups, list(map(str, locations)), options.snapshot, report)
+            raise CommandError("pass the directories of one node, and only one with --as")
+        manifest, entries = saved_volumes.find(layout, backups, list(map(str, locations)), options.backup_id, report)
         node = options.node or locations[0].node
         targets = [host_paths.parse(options.target or location.path, node) for location in locations]
         pairs = zip(entries, targets, strict=True)
@@ -135,7 +134,7 @@ class DirectoryRestore:
     def describe(self) -> str:
         """Checks the targets, and returns what the administrator has to confirm."""
         lines = [f"This restores from backup {self.manifest.short_id} of {timestamps.format(self.manifest.time)} to:"]
-        for request in self.requests:
+        for request in (replace(request, checks_space=True) for request in self.requests):
             if self._is_local:
                 content = host_path_restore.check(self.layout, request)
             else:
@@ -151,11 +150,7 @@ class DirectoryRestore:
         else:
             with prune_lock(self.layout, self.report, is_reader=True):
                 cluster.run(self.layout, self.report, partial(restore, *arguments))
-        problems = [
-            f"{request.target} is marked {request.saved} in the backup; check its databases before you start its pods"
-            for request in self.requests
-            if request.saved.flaw or request.saved.consistency != Consistency.CONSISTENT
-        ]
+        problems = host_path_restore.describe_flaws(self.requests)
         if self.requests[0].target.node != self.source:
             try:
                 problems += cluster.run(self.layout, self.report, self._describe_pinned_workloads)

@@ -88,7 +88,7 @@ def test_host_directories_are_named_as_not_restored(node: Node, is_new_host: boo
     node.plan = dataclasses.replace(node.plan, is_new_incarnation=is_new_host)
     unsaved, not_restored = node.restore(skip_volumes=["a:/skipped"])
     assert unsaved.startswith("a:/unsaved is not in this backup")
-    assert [word.partition("=a:")[2].rstrip("`") for word in not_restored.split() if "=a:" in word] == missing
+    assert [word.removeprefix("a:") for word in not_restored.split() if word.startswith("a:/")] == missing
     assert any(text.startswith("a:/kept keeps its present files") for text in node.reports) != is_new_host
 
 
@@ -99,7 +99,7 @@ def test_a_resumed_restore_still_names_the_host_directories(node: Node, monkeypa
         with pytest.raises(SystemExit):
             node.restore()
     [problem] = restore_phases.run(node.layout, RestoreOptions(), Mock(), print, Mock())
-    assert "--host-path=a:/photos" in problem
+    assert "restore directory a:/photos" in problem
 
 
 @pytest.mark.parametrize(("overwrite", "expected"), [(True, ["v", "w"]), (False, [])])
@@ -140,3 +140,18 @@ def test_a_new_host_does_not_take_over_a_directory_with_other_files(
     with pytest.raises(CommandError, match="videos"):
         node.restore(volumes_dir=None if is_from_backup else videos.parent)
     assert list(videos.parent.iterdir()) == [videos]
+
+
+def test_the_ways_to_get_the_data_of_a_lost_node_are_named(node: Node) -> None:
+    node.add_to_backup(saved_volume("pvc-5", node="w"), directory("/srv", node="w"))
+    node.restore(overwrite=False)
+    output = "\n".join(node.reports)
+    assert "gone for good, run `skiff volumes failover w`" in output
+    assert f"`skiff restore directory w:/srv --backup={node.backups[0].id} --to=a`" in output
+
+
+@pytest.mark.parametrize("is_new_host", [False, True])
+def test_a_single_node_on_a_new_host_gets_no_advice_about_others(node: Node, is_new_host: bool) -> None:
+    node.plan = dataclasses.replace(node.plan, is_new_incarnation=is_new_host)
+    node.restore()
+    assert any("must join again" in text for text in node.reports) != is_new_host

@@ -168,7 +168,7 @@ def _fetch_node_files(context: RestoreContext, manifest: Manifest) -> None:
         choice = f"--backup {earlier.short_id}" if earlier else "another backup"
         raise CommandError(
             f"{error}\nRestore {choice} instead. "
-            f"`skiff restore volumes --backup {manifest.short_id}` then restores the volumes of this one"
+            f"`{shell_command('skiff restore volumes --backup', manifest.short_id)}` then restores this one's volumes"
         ) from error
     try:
         restic.restore(source.id, [IMAGES], staging)

@@ -24,7 +24,7 @@ async def test_revocations_of_the_backup_and_the_node_are_merged(
     stored = {key: orjson.dumps(config_map(revocations.NAME, saved.data()))}
     monkeypatch.setattr(snapshot_rewrite, "snapshot_items", lambda _: stored.items())
     monkeypatch.setattr(snapshot_rewrite, "edit_snapshot", lambda _, changes: stored.update(changes))
-    target = snapshot_rewrite.RestoreTarget(Mock(), "", None, local, {})
+    target = snapshot_rewrite.RestoreTarget(Mock(node_name="a"), "", None, local, {})
     await snapshot_rewrite.rewrite(tmp_path / "snapshot", target, now=0)
     merged = RevocationList.parse(orjson.loads(stored[key])["data"])
     assert {entry.subject: entry.generation for entry in merged.entries} == {"ann": 1, "bob": 3, "eve": 1}

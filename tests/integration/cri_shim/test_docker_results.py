@@ -49,7 +49,7 @@ async def test_a_sequence_of_builds(
     def build(directory: Path, arguments: list[str]) -> tuple[int, str]:
         monkeypatch.chdir(directory)
         given = image_command.build.make_context("build", arguments).params
-        *flags, context = given["arguments"]
+        *flags, context = given["builder_arguments"]
         flags += [f"--build-arg={value}" for value in given["build_args"]]
         dockerfile = given["dockerfile"] or Path(context, "Dockerfile")
         building = builder.build(images, given["tags"], dockerfile, context, flags)

@@ -82,7 +82,7 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     published = cluster.get(name, NAMESPACE)
     assert published is not None
     (listener,) = decode_routes_secret(published["data"]).listeners
-    rule = RouteRule(shares=(WeightedBackend(RouteBackend("default", "web")),))
+    rule = RouteRule(shares=(WeightedBackend(RouteBackend("default", "web")),), source="HTTPRoute/default/web")
     (port,) = (cluster.get(service, NAMESPACE) or {})["spec"]["ports"]
     assert (listener.port, listener.sites) == (port["targetPort"], (VirtualHost("a.example", (rule,)),))
     route = cluster.get("httproute/web")

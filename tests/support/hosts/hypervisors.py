@@ -67,13 +67,19 @@ class Qemu:
         return "".join(f"shared{index} {path} 9p trans=virtio\n" for index, path in enumerate(shared))
 
 
+def _has_hardware_virtualization() -> bool:
+    """Returns whether KVM can boot Debian's kernel. Without VT-x or AMD-V, /dev/kvm needs a special one."""
+    cpu_flags = Path("/proc/cpuinfo").read_text().split()
+    return os.access("/dev/kvm", os.W_OK) and ("vmx" in cpu_flags or "svm" in cpu_flags)
+
+
 def hypervisor(release: str = "") -> UserModeLinux | Qemu:
     """Returns the fastest one, or that of ACCEL: kvm, tcg or uml. Builds what the cache lacks.
 
     With a Debian `release`, it boots that release's own kernel, which needs QEMU.
     """
     assert platform.machine() == "x86_64", "test hosts with their own kernel need an x86-64 machine"
-    accelerator = os.environ.get("ACCEL") or ("kvm" if os.access("/dev/kvm", os.W_OK) else "uml")
+    accelerator = os.environ.get("ACCEL") or ("kvm" if _has_hardware_virtualization() else "uml")
     if release:
         return Qemu("tcg" if accelerator == "uml" else accelerator, release)
     return UserModeLinux() if accelerator == "uml" else Qemu(accelerator)

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
 
+import pytest
 from cryptography import x509
 
 from apimachinery import Obj
@@ -17,9 +18,11 @@ from skiff.repository import worker_passwords
 from tests.e2e.nodes import skiff
 from tests.e2e.year.applications import APPLICATIONS, NOTES, WIKI, Application
 from tests.e2e.year.retention_model import Backup, retained
-from tests.e2e.year.site import PASSWORD, AgingCluster
+from tests.e2e.year.site import AgingCluster
+from tests.support.hosts.host import CommandFailedError
 from tests.support.waiting import eventually
 
+CLUSTER_SETTINGS = "extra-config: {kubelet.max-pods: 77, apiserver.service-node-port-range: 29000-32767}"
 _CERTIFICATE_FILES = "pki/**/*.crt", "kubelet/pki/*-current.pem", "kubeconfig/*.conf"
 
 
@@ -41,8 +44,25 @@ def status(site: AgingCluster) -> str:
     return "status is ok"
 
 
+def settings(site: AgingCluster) -> str:
+    """Checks the effects of CLUSTER_SETTINGS, or their absence, and that each node has its leased address."""
+    is_changed = site.state.is_reconfigured
+    for node in site.items("nodes"):
+        name, status = node["metadata"]["name"], node["status"]
+        assert status["capacity"]["pods"] == ("77" if is_changed else "110"), (name, status["capacity"])
+        [address] = [entry["address"] for entry in status["addresses"] if entry["type"] == "InternalIP"]
+        assert address in [host.address for host in site.nodes], (name, address)
+    service = "create", "service", "nodeport", "probe", "--tcp=80", "--node-port=29000", "--dry-run=server"
+    if is_changed:
+        site.kubectl(*service)
+        return "the changed settings apply"
+    with pytest.raises(CommandFailedError, match="not in the valid range"):
+        site.kubectl(*service)
+    return "the default settings apply"
+
+
 def everything(site: AgingCluster) -> str:
-    return f"{live_data(site)}; {status(site)}; {retention(site)}"
+    return f"{live_data(site)}; {status(site)}; {settings(site)}; {retention(site)}"
 
 
 def created(obj: Obj) -> float:
@@ -64,7 +84,7 @@ def record_backups(site: AgingCluster, since: float = 0.0) -> list[Obj]:
         if not identifier or identifier in (*state.expired, *(backup.id for backup in state.backups)):
             continue
         is_of_rollback = run["metadata"]["name"].startswith("rollback")
-        names = [WIKI.name] if is_of_rollback else [application.name for application in APPLICATIONS]
+        names = [state.rolled_back] if is_of_rollback else [application.name for application in APPLICATIONS]
         backup = Backup(identifier, created(run), site.now(), names, is_complete=run["status"]["phase"] == "Succeeded")
         state.backups.append(backup)
         if spec.get("scheduled") or AUTOMATIC_LABEL in run["metadata"].get("labels", {}):
@@ -77,9 +97,12 @@ def record_backups(site: AgingCluster, since: float = 0.0) -> list[Obj]:
     return [run for run in runs if created(run) >= since]
 
 
-def _restic(site: AgingCluster, *words: str, worker: str = "") -> str:
+def restic(site: AgingCluster, *words: str, worker: str = "", main_password: str = "") -> str:
+    """Runs restic on the laptop, by default with the owner's present password. Raises CommandFailedError."""
     location = site.repository / f"worker-{worker}" if worker else site.repository
-    password = worker_passwords.derive(PASSWORD, worker) if worker else PASSWORD
+    password = main_password or site.state.password
+    if worker:
+        password = worker_passwords.derive(password, worker)
     flags = f"--repo={location}", "--no-lock", "--no-cache"
     return site.laptop.run("env", f"RESTIC_PASSWORD={password}", "restic", *flags, *words).stdout
 
@@ -87,13 +110,13 @@ def _restic(site: AgingCluster, *words: str, worker: str = "") -> str:
 def data_snapshots(site: AgingCluster) -> set[str]:
     """Returns the IDs of the snapshots in all repositories, except those of skiff's own records."""
     workers = [path.name.removeprefix("worker-") for path in site.repository.glob("worker-*")]
-    listings = [json.loads(_restic(site, "snapshots", "--json", worker=worker)) for worker in ("", *workers)]
+    listings = [json.loads(restic(site, "snapshots", "--json", worker=worker)) for worker in ("", *workers)]
     return {entry["id"] for listing in listings for entry in listing if "skiff-manifest" not in entry.get("tags", ())}
 
 
 def _manifest_snapshots(site: AgingCluster) -> dict[str, str]:
     """Returns the snapshot of each manifest, by the ID of its backup."""
-    listing = json.loads(_restic(site, "snapshots", "--json", "--tag=skiff-manifest"))
+    listing = json.loads(restic(site, "snapshots", "--json", "--tag=skiff-manifest"))
     tags = {tag: entry["id"] for entry in listing for tag in entry["tags"]}
     return {tag.removeprefix("backup="): snapshot for tag, snapshot in tags.items() if tag.startswith("backup=")}
 
@@ -114,7 +137,7 @@ def repository(site: AgingCluster) -> str:
     assert sorted(listed) == sorted(backup.id[:8] for backup in site.state.backups), site.state.backups
     expected = set[str]()
     for snapshot in _manifest_snapshots(site).values():
-        manifest = json.loads(_restic(site, "dump", snapshot, "manifest.json"))
+        manifest = json.loads(restic(site, "dump", snapshot, "manifest.json"))
         parts = [*manifest["nodes"], *manifest["volumes"]]
         expected |= {part[key] for part in parts for key in ("snapshot", "changes") if part.get(key)}
     found = data_snapshots(site)

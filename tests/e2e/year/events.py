@@ -5,6 +5,7 @@ A step that was interrupted runs again from its start, after a power loss of all
 
 import json
 import re
+import time
 
 import pytest
 
@@ -12,14 +13,23 @@ from contracts.storage_operations import AUTOMATIC_LABEL, Phase
 from tests.e2e.nodes import skiff
 from tests.e2e.year import checks, installation
 from tests.e2e.year.applications import NOTES, ON_WORKER, PHOTOS, WIKI, Application, UnavailableError
-from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, AgingCluster
+from tests.e2e.year.retention_model import Backup
+from tests.e2e.year.site import PASSWORD_FILE, AgingCluster, State, has_lease
 from tests.support.hosts.guest import Guest
-from tests.support.hosts.host import SKIFF
+from tests.support.hosts.host import SKIFF, CommandFailedError
 from tests.support.waiting import eventually
 
 HOUR, DAY = 3600, 86_400
 #: Twelve of these outlast the first certificates.
 MONTH = 31 * DAY
+#: Seconds from the start of skiff's unit to that of the router. systemd has then waited two minutes for the network.
+ROUTER_DELAY = 60
+#: What Docker leaves on a host. It has its address long before eth0.
+_BRIDGE = {
+    "30-docker.netdev": "[NetDev]\nName=docker0\nKind=bridge\n",
+    "30-docker.network": "[Match]\nName=docker0\n[Link]\nRequiredForOnline=no\n"
+    "[Network]\nAddress=172.17.0.1/16\nConfigureWithoutCarrier=yes\n",
+}
 
 
 def next_backup(site: AgingCluster) -> str:
@@ -147,10 +157,34 @@ def lower_retention(site: AgingCluster) -> str:
     return f"it names what expires, and needs --yes; {_edit_schedule(site, '--keep-monthly=6', '--yes')}"
 
 
-def back_up_by_hand(site: AgingCluster) -> str:
+def change_settings(site: AgingCluster) -> str:
+    """Follows docs/cluster-configuration.md."""
+    site.server.write("/root/cluster.yaml", checks.CLUSTER_SETTINGS)
+    containers = "get", "pods", "-A", "-ojsonpath={..containerID}"
+    before = site.kubectl(*containers)
+    with site.busy_databases():
+        skiff(site.server, "config", "apply", "/root/cluster.yaml", "--yes")
+    site.state.is_reconfigured = True
+    assert site.kubectl(*containers) == before
+    return f"{checks.settings(site)}; no container has restarted"
+
+
+def change_password(site: AgingCluster) -> str:
+    """Changes the backup password. The last steps of the year read all earlier backups with the new one."""
+    first_password, site.state.password = State(started=0).password, "battery staple"
+    site.server.write(PASSWORD_FILE, site.state.password, "0600")
+    skiff(site.server, "backup", "change-password", f"--new-password-file={PASSWORD_FILE}")
+    for worker in ("", site.worker.name):
+        checks.restic(site, "cat", "config", worker=worker)
+        with pytest.raises(CommandFailedError, match="wrong password"):
+            checks.restic(site, "cat", "config", worker=worker, main_password=first_password)
+    return "only the new one opens both repositories"
+
+
+def back_up_by_hand(site: AgingCluster, application: Application) -> str:
     [site.state.rollback_target] = re.findall(r"backup (\w+) is in", skiff(site.server, "backup", "create"))
     result = checks.retention(site)
-    site.write_to([WIKI])
+    site.write_to([application])
     return result
 
 
@@ -169,17 +203,29 @@ def _check_release(site: AgingCluster) -> None:
     assert "migration" not in release["config"], release
 
 
-def roll_back(site: AgingCluster) -> str:
-    """Follows docs/runbook-failed-upgrade.md."""
+def _rollback_target(site: AgingCluster) -> Backup:
     [backup] = [backup for backup in site.state.backups if backup.id == site.state.rollback_target]
-    skiff(site.server, "rollback", "-n", WIKI.name, f"--backup={backup.id}", "--yes")
+    return backup
+
+
+def roll_back(site: AgingCluster, application: Application) -> str:
+    """Follows docs/runbook-failed-upgrade.md."""
+    backup = _rollback_target(site)
+    site.state.rolled_back = application.name
+    site.save()
+    skiff(site.server, "rollback", "-n", application.name, f"--backup={backup.id}", "--yes")
     checks.record_backups(site)
-    found = site.read(WIKI)
-    site.ledger.check(WIKI.name, found, backup.start, backup.end)
-    lost = site.ledger.give_up(WIKI.name, found, site.now())
+    found = site.read(application)
+    site.ledger.check(application.name, found, backup.start, backup.end)
+    lost = site.ledger.give_up(application.name, found, site.now())
+    return f"the data are as in the backup; {lost} later writes given up"
+
+
+def roll_back_wiki(site: AgingCluster) -> str:
+    result = roll_back(site, WIKI)
     _check_release(site)
     site.write_to([WIKI])
-    return f"data, schema and release are as in the backup; {lost} later writes given up"
+    return f"{result}; so are the schema and the release"
 
 
 def lose_power(site: AgingCluster) -> str:
@@ -188,6 +234,27 @@ def lose_power(site: AgingCluster) -> str:
         site.on_each(Guest.lose_power)
         site.on_each(Guest.boot)
         site.write_to()
+    return "all applications return without a command"
+
+
+def boot_before_the_router(site: AgingCluster) -> str:
+    def has_started(node: Guest) -> bool:
+        return node.sh("systemctl show skiff --value --property=ActiveState") != "inactive\n"
+
+    for node in site.nodes:
+        for name, text in _BRIDGE.items():
+            node.write(f"/etc/systemd/network/{name}", text)
+        node.sh("sync")
+    site.router.stop()
+    site.on_each(Guest.lose_power)
+    site.on_each(Guest.boot)
+    eventually(lambda: all(map(has_started, site.nodes)), "systemd to give up on the network", 200, pause=2)
+    time.sleep(ROUTER_DELAY)
+    for node in site.nodes:
+        assert "172.17.0.1" in node.sh("ip -4 address")
+        assert not has_lease(node)
+    site.router.start()
+    site.write_to()
     return "all applications return without a command"
 
 
@@ -204,10 +271,14 @@ def fail_over(site: AgingCluster) -> str:
     lost = 0
     for application in ON_WORKER:
         found = site.read(application)
-        site.ledger.check(application.name, found, site.state.backups[-1].start, site.now())
+        if application.name == site.state.rolled_back:  # it has had no write since, and its newer backups are rejected
+            site.ledger.check(application.name, found, _rollback_target(site).start, _rollback_target(site).end)
+        else:
+            newest = [backup for backup in site.state.backups if application.name in backup.applications][-1]
+            site.ledger.check(application.name, found, newest.start, site.now())
         lost += site.ledger.give_up(application.name, found, site.now())
     skiff(site.server, "node", "remove", "worker")
-    return f"all writes up to the last backup are there; {lost} later ones given up"
+    return f"all writes up to the last backup are there, but none that was rolled back; {lost} later ones given up"
 
 
 def replace_worker(site: AgingCluster) -> str:
@@ -221,12 +292,12 @@ def replace_worker(site: AgingCluster) -> str:
 
 
 def restore_on_new_host(site: AgingCluster) -> str:
-    """Follows docs/runbook-server-died.md, as do the next two steps. Each attempt gets an empty host."""
+    """Follows docs/runbook-server-died.md, as does the next step. Each attempt gets an empty host."""
     for name in list(site.state.hosts):
         site.destroy(name)
     site.switch_on("new-server")
-    site.server.write(PASSWORD_FILE, PASSWORD, "0600")
-    output = skiff(site.server, "restore", "cluster", *site.repository_flags)
+    site.server.write(PASSWORD_FILE, site.state.password, "0600")
+    output = skiff(site.server, "restore", "cluster", *site.repository_flags, "--lost-node=new-worker", "--yes")
     assert f"backup {site.state.backups[-1].id}" in output
     return "it takes the newest backup, also for the bind mount"
 
@@ -236,10 +307,7 @@ def start_new_host(site: AgingCluster) -> str:
     skiff(site.server, "install")
     site.copy_kubeconfig()
     skiff(site.server, "restore", "activate")
-    skiff(site.server, "volumes", "failover", "new-worker", "--yes")
-    result = checks.live_data(site)
-    skiff(site.server, "node", "remove", "new-worker")
-    return result
+    return checks.live_data(site)
 
 
 def use_new_host(site: AgingCluster) -> str:

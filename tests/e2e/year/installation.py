@@ -9,7 +9,7 @@ from tests.e2e.databases import TOOLS
 from tests.e2e.nodes import join, skiff
 from tests.e2e.year import applications, checks
 from tests.e2e.year.applications import ON_WORKER, PROJECT, RECIPES, WIKI
-from tests.e2e.year.site import PASSWORD, PASSWORD_FILE, AgingCluster
+from tests.e2e.year.site import PASSWORD_FILE, AgingCluster
 from tests.support.hosts.build_cache import ROOT
 from tests.support.hosts.packages import VERSION, derive_package
 from tests.support.restic_repository import create_repository
@@ -64,15 +64,15 @@ def deploy_on_worker(site: AgingCluster) -> str:
 def create_worker_repository(site: AgingCluster) -> None:
     """Only saves time: restic's own key would cost each of its commands half a second."""
     if not (directory := site.repository / f"worker-{site.worker.name}").exists():
-        create_repository(directory, worker_passwords.derive(PASSWORD, site.worker.name))
+        create_repository(directory, worker_passwords.derive(site.state.password, site.worker.name))
 
 
 def schedule_backups(site: AgingCluster) -> str:
     state = site.state
     if not site.repository.exists():
-        create_repository(site.repository, PASSWORD)
+        create_repository(site.repository, state.password)
     create_worker_repository(site)
-    site.server.write(PASSWORD_FILE, PASSWORD, "0600")
+    site.server.write(PASSWORD_FILE, state.password, "0600")
     policy = "--every=24h", f"--keep={state.keep}", f"--keep-monthly={state.keep_monthly}"
     skiff(site.server, "backup", "schedule", "set", *site.repository_flags, *policy, f"--include-path={PROJECT}/data")
     skiff(site.server, "backup", "create")  # it never expires, so a later month can restore from it

@@ -20,19 +20,19 @@ from apimachinery import Obj
 from component_base.durability import write_private
 from tests.e2e.cluster import kubectls
 from tests.e2e.databases import TOOLS
+from tests.e2e.home_network import NET, Router
 from tests.e2e.year.applications import APPLICATIONS, NOTES, SHOP, Application, UnavailableError, digest
 from tests.e2e.year.ledger import Ledger, Write
 from tests.e2e.year.retention_model import Backup
-from tests.support.hosts.guest import Guest, GuestSpec
+from tests.support.hosts.guest import Guest, GuestSpec, mac_address
 from tests.support.hosts.host import CommandFailedError
 from tests.support.hosts.network import Lan
 from tests.support.hosts.packages import VERSION
 from tests.support.waiting import eventually
 
-PASSWORD = "correct horse"
 PASSWORD_FILE = "/root/backup-password"
 #: In User-Mode Linux, odd and even addresses get different CPUs.
-LAST_OCTETS = {"server": 1, "worker": 2, "new-server": 3, "new-worker": 4, "laptop": 9}
+LEASES = {"server": 11, "worker": 12, "new-server": 13, "new-worker": 14}
 WRITE_INTERVAL = 5.0
 
 
@@ -71,6 +71,15 @@ class State(msgspec.Struct):
     certificates: dict[str, float] = {}
     #: The backup that the next rollback goes to.
     rollback_target: str = ""
+    #: The application that the latest rollback has changed.
+    rolled_back: str = ""
+    password: str = "correct horse"
+    #: Whether the owner has changed the cluster's settings.
+    is_reconfigured: bool = False
+
+
+def has_lease(guest: Guest) -> bool:
+    return f" {guest.address}/" in guest.sh("ip -4 address show dev eth0")
 
 
 class AgingCluster:
@@ -90,21 +99,26 @@ class AgingCluster:
         self.repository = self.nas / "repository"
         self.repository_flags = f"--repository={self.repository}", f"--password-file={PASSWORD_FILE}"
         self.ledger = Ledger(directory / "ledger")
-        self._lan = Lan(f"year-{digest(bytes(directory))[:8]}", "10.89.52")
-        self.laptop = self._lan.host("laptop", LAST_OCTETS["laptop"], directory / "laptop")
-        self.laptop.environment |= {"RESTIC_PASSWORD": PASSWORD, "NO_PROXY": "*"}
+        self._lan = Lan(f"year-{digest(bytes(directory))[:8]}", NET)
+        leases = {mac_address(f"{NET}.{octet}").hex(":"): octet for octet in LEASES.values()}
+        self.router = Router(self._lan.host("router", 1, directory / "router"), leases)
+        self.laptop = self._lan.host("laptop", 2, directory / "laptop")
+        self.laptop.environment["NO_PROXY"] = "*"
         self._guests: dict[str, Guest] = {}
 
     @contextmanager
     def powered(self) -> Iterator[None]:
         """Boots the hosts that were on, and moves this thread to the laptop's network. Cuts their power afterwards."""
         try:
-            self._lan.create([self.laptop])
+            self._lan.create([self.router.host, self.laptop])
+            self.router.stop()  # an earlier run may have been killed
+            self.router.start()
             with self.laptop.entered():
                 self.switch_on(*self.state.hosts)
                 yield
         finally:
-            self._lan.close([self.laptop, *self._guests.values()])
+            self.router.host.stop("dnsmasq")
+            self._lan.close([self.router.host, self.laptop, *self._guests.values()])
 
     def save(self) -> None:
         write_private(self._state_file, msgspec.json.encode(self.state))
@@ -141,9 +155,10 @@ class AgingCluster:
         """Boots these hosts, unless they run. A new one has the newest package, and nothing else of skiff."""
 
         def boot(name: str) -> None:
-            spec = GuestSpec(package=self.package, shared=[TOOLS], disk_directory=self.directory / name)
-            guest = self._guests[name] = Guest(self._lan.host(name, LAST_OCTETS[name], self.nas / name), spec)
+            spec = GuestSpec(package=self.package, shared=[TOOLS], disk_directory=self.directory / name, uses_dhcp=True)
+            guest = self._guests[name] = Guest(self._lan.host(name, LEASES[name], self.nas / name), spec)
             self._lan.add(guest)
+            eventually(partial(has_lease, guest), f"a lease for {name}", pause=1)
             guest.set_clock(self.state.offset)
 
         with ThreadPoolExecutor() as pool:

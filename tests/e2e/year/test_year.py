@@ -15,7 +15,7 @@ import pytest
 
 from component_base.file_locks import file_lock
 from tests.e2e.year import checks, events, installation
-from tests.e2e.year.applications import NOTES, PHOTOS
+from tests.e2e.year.applications import NOTES, PHOTOS, WIKI
 from tests.e2e.year.site import AgingCluster, Row
 
 pytestmark = pytest.mark.timeout(8 * 3600)
@@ -34,25 +34,28 @@ DRAIN: dict[str, Step] = {
     "move SQLite back": partial(events.move_to_worker, application=NOTES),
 }
 ROLLBACK: dict[str, Step] = {
-    "back up by hand": events.back_up_by_hand,
+    "back up by hand": partial(events.back_up_by_hand, application=WIKI),
     "a Helm upgrade fails": events.break_wiki,
-    "roll back": events.roll_back,
+    "roll back": events.roll_back_wiki,
 }
 MONTHS: list[dict[str, Step]] = [
     {"run the schedule": events.run_schedule, "reboot all": events.reboot_all},
     {"recover a file": partial(events.recover_file, backup_index=-1)},
-    {"edit the schedule: --at 03:30": events.change_backup_time},
+    {"edit the schedule: --at 03:30": events.change_backup_time, "change the settings": events.change_settings},
     ROLLBACK,
     {"replicate SQLite": events.replicate, **DRAIN},
-    {"power loss of both hosts": events.lose_power},
+    {"power loss of both hosts": events.lose_power, "another, with a late router": events.boot_before_the_router},
     # No reboot from here on: running nodes have to renew their certificates.
     {"edit the schedule: --keep-monthly 6": events.lower_retention},
     ROLLBACK,
-    {"verify a backup": events.verify_backup},
+    {"change the backup password": events.change_password, "verify a backup": events.verify_backup},
     {"recover a file from before the upgrade": partial(events.recover_file, backup_index=0)},
     DRAIN,
     {
         "check the certificates": checks.certificates,
+        "back up by hand, and go on writing": partial(events.back_up_by_hand, application=NOTES),
+        "run the schedule": events.run_schedule,
+        "roll SQLite back": partial(events.roll_back, application=NOTES),
         "lose the worker": events.lose_worker,
         "fail over, and remove it": events.fail_over,
         "join a new worker": events.replace_worker,
@@ -64,7 +67,7 @@ END: dict[str, Step] = {
     "compare the repository with the policy": checks.repository,
     "compare each backup with the ledger": checks.backup_contents,
     "lose both hosts, and restore on a new one": events.restore_on_new_host,
-    "start it, and fail the worker over": events.start_new_host,
+    "start and activate it": events.start_new_host,
     "write and back up there": events.use_new_host,
     "reboot it": events.reboot_all,
     "last check": checks.everything,

@@ -81,6 +81,11 @@ def check_console(name: str, console: str) -> None:
         raise GuestKernelError(f"the test harness has failed: the kernel of {name} crashed\n{excerpt}")
 
 
+def mac_address(address: str) -> bytes:
+    """Returns the MAC address of the guest that has this IPv4 address."""
+    return b"\x02\x01" + socket.inet_aton(address)
+
+
 @dataclass(frozen=True)
 class GuestSpec:
     memory_mib: int = 2048
@@ -95,6 +100,8 @@ class GuestSpec:
     shared: Sequence[Path] = ()
     #: Keeps the disk after `close`. A later guest with this directory boots from it, and ignores `package`.
     disk_directory: Path | None = None
+    #: Whether it asks a router for its address, which must be reserved there for its `mac_address`.
+    uses_dhcp: bool = False
 
 
 class Guest(Host):
@@ -148,7 +155,8 @@ class Guest(Host):
 
     def _write_disk(self, gateway: str) -> None:
         route = f"Gateway={gateway}" if gateway else "DefaultRouteOnDevice=yes"
-        network = f"[Match]\nName=eth0\n[Network]\nAddress={self.address}/24\nIPv6AcceptRA=no\n{route}\n"
+        addressing = "DHCP=ipv4" if self._spec.uses_dhcp else f"Address={self.address}/24\n{route}"
+        network = f"[Match]\nName=eth0\n[Network]\nIPv6AcceptRA=no\n{addressing}\n"
         files = {
             "etc/hostname": f"{self.name}\n",
             "etc/hosts": f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n",
@@ -181,7 +189,7 @@ class Guest(Host):
         """Switches the guest on, also after `lose_power` or `systemctl poweroff`, and waits for a login."""
         assert not self.is_on, f"{self.name} is running"
         self.lose_power()
-        mac = b"\x02\x01" + socket.inet_aton(self.address)
+        mac = mac_address(self.address)
         command = self._hypervisor.command(self._spec.memory_mib, mac, self._shared, self._spec.kernel_arguments)
         with self._console.open("ab") as log:  # UML cannot write to a regular file
             self._console_writer = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=log, start_new_session=True)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from component_base import subprocesses
-from component_base.host_programs import REQUIREMENTS, Feature, install_command, install_hint
+from component_base.host_programs import REQUIREMENTS, Feature, install_command, install_hint, package_manager
 from component_base.processes import read_text_or_empty
 from component_base.suggested_commands import shell_command
 from skiff.errors import CommandError
@@ -123,7 +123,9 @@ def _delegation(mount: Path, user: str, uid: int) -> Iterator[Problem]:
         return
     manager = mount / f"user.slice/user-{uid}.slice/user@{uid}.service"
     if not manager.exists():
-        command = f"sudo apt-get install dbus-user-session && {shell_command('sudo loginctl enable-linger', user)}"
+        command = shell_command("sudo loginctl enable-linger", user)
+        if package_manager() == "apt-get":  # elsewhere, the user's bus is no separate package
+            command = shell_command("sudo apt-get install dbus-user-session && sudo loginctl enable-linger", user)
         yield Problem(f"Resource limits need the systemd user manager of {user}, which is not running", command)
         return
     delegated = read_text_or_empty(manager / "cgroup.controllers").split()

@@ -146,12 +146,12 @@ class AntiSpoofingFilter:
         # A dump may miss a device while others are added or removed.
         removed_devices = {name for name in current[DEVICES] - devices.keys() if not links.index_of(name)}
         changes = []
-        for name, kind in self._sets.items():
+        for name in self._sets:
             stale = tuple(element for element in current[name] if element.partition(" ")[0] in removed_devices)
             if stale or added[name]:
                 removed = tuple(_nft_syntax(name, element) for element in stale)
                 new = {_nft_syntax(name, element): "" for element in added[name]}
-                changes.append(ElementChange(name, f"set {name} {kind}", removed, new))
+                changes.append(ElementChange(name, removed, new))
         change = TableChange({}, {}, (), tuple(changes), (), ())
         return "".join(f"{line}\n" for line in transaction.change_commands(change, f"{FAMILY} {TABLE}"))
 

@@ -67,7 +67,7 @@ def affinity_entries(family: str, table: str, sets: Mapping[str, str]) -> Iterat
                         # The kernel rejects an expiration above the set's timeout.
                         seconds = max(1, int.from_bytes(attrs.get(_EXPIRATION, b"")) // 1000)
                         clients[f"{ip_address(parse_attributes(attrs[_KEY])[1])} expires {seconds}s"] = ""
-            yield ElementChange(name, sets[name], (), clients)
+            yield ElementChange(name, (), clients)
 
 
 #: A change, and whether it is the whole table.

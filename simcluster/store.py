@@ -18,7 +18,7 @@ STORE = "store.simcluster"
 
 
 class InMemoryEtcdMember:
-    """An `etcd_raft.interfaces.Node` without other members: it applies each proposal at once."""
+    """An `etcd_raft.interfaces.ReplicatedLog` without other members: it applies each proposal at once."""
 
     cluster_id = 0x50
     member_id = 0x10

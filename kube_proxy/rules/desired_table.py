@@ -14,7 +14,6 @@ class ElementChange:
     """The elements removed from and added to a set or map. An element with a new value is in both."""
 
     name: str
-    declaration: str
     removed: tuple[str, ...]
     added: Mapping[str, str]
 
@@ -40,10 +39,7 @@ class TableChange:
 
 def diff_rulesets(old: Ruleset, new: Ruleset) -> TableChange:
     chains = {name: rules for name, rules in new.chains.items() if old.chains.get(name) != rules}
-    elements = (
-        element_change(name, new.sets[name], old.elements.get(name, {}), desired)
-        for name, desired in new.elements.items()
-    )
+    elements = (element_change(name, old.elements.get(name, {}), desired) for name, desired in new.elements.items())
     return TableChange(
         {name: declaration for name, declaration in new.sets.items() if name not in old.sets},
         chains,
@@ -54,10 +50,10 @@ def diff_rulesets(old: Ruleset, new: Ruleset) -> TableChange:
     )
 
 
-def element_change(name: str, declaration: str, old: Mapping[str, str], new: Mapping[str, str]) -> ElementChange:
+def element_change(name: str, old: Mapping[str, str], new: Mapping[str, str]) -> ElementChange:
     removed = tuple(key for key, content in old.items() if new.get(key) != content)
     added = {key: content for key, content in new.items() if old.get(key) != content}
-    return ElementChange(name, declaration, removed, added)
+    return ElementChange(name, removed, added)
 
 
 def _old_and_new(before: Mapping[str, Any], current: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -152,7 +152,7 @@ class Handover:
         if pending:
             listed = ", ".join(pending[:3]) + (f" and {len(pending) - 3} more" if pending[3:] else "")
             self.report(f"warning: the controller manager has not withdrawn {listed} in time; requests may fail")
-        if traffic.pending_endpoints:  # an earlier version's controller only looks at the pods
+        if traffic.pending_endpoints:  # the controller manager has not reacted to the node
             await self._call(self._mark_pods_not_ready)
         if remaining := await self._drain(traffic, min(latest, self.clock.monotonic() + DRAIN_SECONDS)):
             self.report(f"no longer waiting for clients; connections that are still open or new: {remaining}")

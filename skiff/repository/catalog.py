@@ -164,9 +164,6 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
         parts = [part for volume in map(self.volume, self.volumes) for part in (volume.snapshot, volume.changes)]
         return list(dict.fromkeys(filter(None, (self.id, *parts))))
 
-    def volumes_in(self, namespace: str) -> list[str]:
-        return [volume for volume, claim in self.volumes.items() if claim.startswith(f"{namespace}/")]
-
 
 def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
     """Returns skiff's backups among restic's snapshots, oldest first."""

@@ -20,7 +20,6 @@ import pytest
 from component_base.rng import seeded
 from tests.chaos.lab import Lab, drop_inbound, drop_outbound, laboratory
 from tests.integration.etcd_raft.load import Load, now
-from tests.integration.etcd_raft.processes import MemberProcess
 from tests.integration.etcd_raft.test_crashes import leader_of
 
 KILLS = int(os.environ.get("CHAOS_KILLS") or 200)
@@ -47,10 +46,6 @@ async def started(lab: Lab) -> None:
         member.start(lab.cluster)
     for member in lab.members:
         await member.ready()
-
-
-async def leader_but(members: list[MemberProcess], *excluded: MemberProcess) -> MemberProcess:
-    return await leader_of([member for member in members if member not in excluded])
 
 
 async def test_the_leader_killed_again_and_again_loses_nothing_and_writes_resume(lab: Lab) -> None:

@@ -35,7 +35,6 @@ class _Check:
         self._chronicle = chronicle
         self._lease_ended = lease_ended
         self._answered: dict[int, list[Operation]] = defaultdict(list)
-        self._in_the_past: dict[int, list[Operation]] = defaultdict(list)
         self._unknown = sorted((o for o in operations if o.response is None), key=lambda o: o.start)
         self._placed: list[tuple[Operation, int, bool]] = []
         for operation in operations:

@@ -129,6 +129,13 @@ def test_file_names_are_descriptive() -> None:
     assert not bad, bad
 
 
+def test_no_scratch_file_is_at_the_top_level() -> None:
+    """The source archive takes everything that is tracked."""
+    names = set(subprocess.check_output(["git", "ls-files", ":(glob)[!.]*"], cwd=ROOT, text=True).split())
+    documents = {"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "ROADMAP.md", "SECURITY.md"}
+    assert names == documents | {"MANIFEST.in", "Makefile", "compose.yaml", "pyproject.toml", "setup.py"}
+
+
 def test_controllers_cite_upstream_source() -> None:
     """Or that it has none: who compares them finds the same rules there."""
     violations = [

@@ -50,7 +50,6 @@ NAMES = (
     "xn--a",
     "kubernetes",
 )
-LABELS = ("", "0", "a" * 63, "A_b.c", "true", "1e3")
 KEYS = ("a", "A", "0", "a" * 63, "example.org/a", ".".join(["a" * 62] * 4) + "/" + "a" * 63, "a_b.c-d", "app")
 QUANTITIES = (
     "0", "1n", "1u", "1m", "999m", "0.5", "1e-9", "1e3", "1E", "7E", "9E", "8Ei", "7Ei", "9223372036854775807",

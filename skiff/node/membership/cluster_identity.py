@@ -108,7 +108,7 @@ async def check_member(node: ClusterSettings, layout: Layout) -> None:
 
 
 def _awaits_first_start(members: Sequence[Member], node: ClusterSettings, layout: Layout) -> bool:
-    """Returns whether an earlier version, which recorded no member ID, has added a learner for this node."""
+    """Returns whether a join has added this node's learner, and was interrupted before it recorded the member ID."""
     unstarted = [url for member in members if not member.name for url in member.peer_urls]
     return not etcd_members.own_id(layout) and etcd_members.peer_url(node) in unstarted
 

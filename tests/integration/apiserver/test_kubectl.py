@@ -30,7 +30,6 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.slow
 #: Sessions at once; they mostly wait for kubectl to start.
 PARALLEL_SESSIONS = 2
-TIMEOUT = 60.0
 
 
 def programs() -> list[Path]:

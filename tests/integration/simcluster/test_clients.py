@@ -17,7 +17,6 @@ from kubernetes import client, config
 from skiff.testing import Cluster, ClusterError
 from tests.integration.simcluster.test_clusters import WIDGETS, deployment
 
-Obj = dict[str, Any]
 MAP = {"metadata": {"name": "m"}, "data": {"a": "b"}}
 
 

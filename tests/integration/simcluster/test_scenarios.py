@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import time
-from typing import Any
 
 from skiff.testing import Cluster
-
-Obj = dict[str, Any]
 
 
 def test_owners_at_another_place(cluster: Cluster) -> None:

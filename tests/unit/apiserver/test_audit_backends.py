@@ -24,7 +24,6 @@ from component_base.rotated_file import MEGABYTE, RotatedFile, RotationPolicy
 from tests.support.manual_clock import ManualClock
 
 NOW = 1_767_322_984.5  # 2026-01-02T03:03:04.5Z
-DAY = 86400.0
 LINE = b"x" * (MEGABYTE // 2 - 1) + b"\n"
 
 

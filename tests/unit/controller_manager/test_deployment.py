@@ -15,7 +15,6 @@ from controller_manager.deployment.revisions import (
 from kubeclient.reconcile_plan import Create, Delete, Patch, Plan
 from tests.unit.controller_manager.caches import NOW, Caches, actions, events, status_of
 
-DEPLOYMENTS = "/apis/apps/v1/deployments"
 SETS = "/apis/apps/v1/replicasets"
 
 

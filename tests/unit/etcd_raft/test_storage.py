@@ -20,12 +20,6 @@ FOUNDERS = (Member(1, "a", ("http://a:1",), ()), Member(2, "b", ("http://b:1",),
 VOTERS = MembershipConfig(frozenset({1, 2}))
 
 
-def opened(disk: SimulatedDisk) -> RaftStorage:
-    storage = RaftStorage(disk, "/data", 4096)
-    storage.open()
-    return storage
-
-
 def filled(disk: SimulatedDisk, last: int) -> RaftStorage:
     storage = RaftStorage(disk, "/data", 4096)
     storage.create(ME, FOUNDERS)

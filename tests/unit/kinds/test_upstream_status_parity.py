@@ -15,7 +15,6 @@ from tests.unit.kinds import prepared_objects
 
 POD: Obj = {"spec": {"containers": [{"name": "c", "image": "i", "resources": {"requests": {"example.org/gpu": "1"}}}]}}
 WINDOWS: Obj = {"spec": {**POD["spec"], "os": {"name": "windows"}}}
-CLAIMS = ("resource.k8s.io/v1", "resourceclaims")
 SERVICE: Obj = {"spec": {"type": "ClusterIP", "ports": [{"port": 80}]}}
 NUMBERS, USERS = (f"must be between 0 and {most}, inclusive" for most in (2**31 - 1, 2**32 - 1))
 EXTENDED = "status.extendedResourceClaimStatus"
@@ -153,10 +152,6 @@ def test_the_indexes_of_a_job(spec: Obj, status: Obj, complaints: list[str]) -> 
     template = {"spec": {"containers": [{"name": "c", "image": "i"}], "restartPolicy": "Never"}}
     job = {"spec": {"completions": 10, "completionMode": "Indexed", "template": template, **spec}}
     assert _with_status("batch/v1", "jobs", job, status)[1] == complaints
-
-
-ZERO, NOON, LATER = "0001-01-01T00:00:00Z", "2026-01-01T12:00:00Z", "2026-01-01T12:00:00.5Z"
-DONE = {"conditions": [{"type": kind, "status": "True"} for kind in ("SuccessCriteriaMet", "Complete")]}
 
 
 def test_priorities_of_requests_keep_their_metadata_when_their_status_is_written() -> None:

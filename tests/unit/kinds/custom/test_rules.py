@@ -117,7 +117,6 @@ def test_estimated_costs(rule: str, schema: Obj, cost: int) -> None:
     assert costs(node("object", rule, properties=schema)) == [cost]
 
 
-SHORT: Obj = {**STRING, "maxLength": 15}
 LISTED: Obj = {"type": "array", "maxItems": 8, "items": {**STRING, "maxLength": 20}}
 
 

@@ -128,7 +128,7 @@ def test_remaining_nodes_are_listed(layout: Layout) -> None:
 
 @pytest.mark.slow
 def test_delete_hint_warns_of_data_loss() -> None:
-    """All strings except docstrings; most of them use `settings.PURGE`."""
+    """All strings except docstrings; most of them use `settings.DELETE_HINT`."""
     collected = []
     for path in Path(skiff.__file__).parent.rglob("*.py"):
         tree = ast.parse(path.read_text())

@@ -105,9 +105,21 @@ async def check_conflicts(objects: Sequence[SavedObject], client: RestClient, *,
         _check_same_volume(saved, live)
         if not accept_labels:
             _check_labels(saved, live)
-        is_bound = saved.resource == VOLUMES and live["status"].get("phase") == "Bound"
-        if is_bound and (claim := str(ClaimRecord.from_pv(live))) != str(ClaimRecord.from_pv(saved.body)):
-            raise CommandError(f"{saved} now belongs to PVC {claim}; delete that first")
+        if saved.resource == VOLUMES and _is_reassigned(saved, live):
+            raise CommandError(
+                f"{saved} now belongs to PVC {ClaimRecord.from_pv(live)}, and may have its data; to use it anyway, "
+                "delete that PVC if it exists, and put the restored PVC into the volume's spec.claimRef"
+            )
+
+
+def _is_reassigned(volume: SavedObject, live: Obj) -> bool:
+    """Returns whether a PersistentVolume is, or was last, assigned to another PVC than in the backup.
+
+    Names are compared, since an earlier restore has given the PVC a new UID.
+    """
+    if not live["spec"].get("claimRef"):
+        return False
+    return str(ClaimRecord.from_pv(live)) != str(ClaimRecord.from_pv(volume.body))
 
 
 def _if_node_is_lost(live: Obj) -> str:
@@ -386,7 +398,7 @@ async def _ensure(
         saved_fields = {field: body["metadata"].get(field) or {} for field in ("labels", "annotations")}
         live = await client.replace(saved.path, live | {"metadata": live["metadata"] | saved_fields})
         report(f"{saved} has its saved labels and annotations again")
-    elif saved.resource == VOLUMES and live["status"].get("phase") == "Released":
+    elif saved.resource == VOLUMES and live["status"].get("phase") == "Released" and not _is_reassigned(saved, live):
         reference = {**body["spec"]["claimRef"], "uid": None, "resourceVersion": None}
         await client.patch(saved.path, {"spec": {"claimRef": reference}}, MERGE_PATCH)
     elif str(saved) == "serviceaccounts/default" and live["metadata"]["uid"] != saved.body["metadata"]["uid"]:

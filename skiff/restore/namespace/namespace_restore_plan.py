@@ -3,7 +3,7 @@
 import copy
 import re
 import uuid
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from apimachinery import Obj
@@ -66,9 +66,11 @@ def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
         if not _is_skipped(saved, services_with_selector)
     ]
     needed = {("namespaces", namespace), *((CRDS, saved.resource) for saved in namespaced)}
-    needed |= {(VOLUMES, saved.body["spec"].get("volumeName")) for saved in namespaced if saved.resource == CLAIMS}
+    claims = [saved for saved in namespaced if saved.resource == CLAIMS]
+    needed |= {(VOLUMES, claim.body["spec"].get("volumeName")) for claim in claims}
+    claim_uids = {claim.body["metadata"].get("uid") for claim in claims}
     required = (saved for saved in live if (saved.resource, saved.name) in needed)
-    selected = [*(saved for saved in required if not _is_foreign_volume(saved, namespace)), *namespaced]
+    selected = [*(saved for saved in required if not _is_foreign_volume(saved, namespace, claim_uids)), *namespaced]
     return sorted(selected, key=_creation_order)
 
 
@@ -102,10 +104,17 @@ def _creation_order(saved: SavedObject) -> tuple[int, ...]:
     return saved.needs_restrictions, saved.is_open_ingress, rank, has_pods, -len(labels)
 
 
-def _is_foreign_volume(saved: SavedObject, namespace: str) -> bool:
-    """Returns whether this is another namespace's PersistentVolume. A pending PVC can name any volume."""
+def _is_foreign_volume(saved: SavedObject, namespace: str, claim_uids: Collection[str]) -> bool:
+    """Returns whether this is the PersistentVolume of another namespace, or of a PVC that is not restored.
+
+    A pending PVC can name any volume, also one that a former owner of the namespace's name has left behind.
+    """
     claim = saved.body["spec"].get("claimRef") if saved.resource == VOLUMES else None
-    return claim is not None and claim.get("namespace") != namespace
+    if claim is None:
+        return False
+    if claim.get("uid") and claim["uid"] not in claim_uids:
+        return True
+    return claim.get("namespace") != namespace
 
 
 def _is_skipped(saved: SavedObject, services_with_selector: set[str]) -> bool:

@@ -33,6 +33,13 @@ def test_every_pvc_gets_its_volume_and_only_manual_endpoints_return() -> None:
     assert plan.select([*expected, *skipped], "ns") == expected
 
 
+@pytest.mark.parametrize(("bound_to", "is_selected"), [("new", True), (None, True), ("former", False)])
+def test_a_pvc_does_not_get_the_volume_of_a_former_one_with_its_name(bound_to: str | None, is_selected: bool) -> None:
+    volume = saved(VOLUMES, "nfs", {"claimRef": {"namespace": "ns", "name": "data", "uid": bound_to}}, namespace="")
+    claim = saved(CLAIMS, "data", {"volumeName": "nfs"}, uid="new")
+    assert (volume in plan.select([volume, claim], "ns")) == is_selected
+
+
 def test_a_protected_ingress_precedes_open_ones() -> None:
     protected = saved(INGRESSES, "admin", annotations={"a": "b", "nginx.ingress.kubernetes.io/auth-type": "basic"})
     public = saved(INGRESSES, "shop", annotations={"a": "b"})

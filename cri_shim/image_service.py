@@ -5,6 +5,7 @@ import logging
 from typing import NamedTuple
 
 from component_base.rpc import CallContext, Code, RpcError
+from contracts.loaded_images import LOADED_ANNOTATION
 from cri_shim.containers.users import parse_id
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.images.image_documents import MAX_BLOB_BYTES, MAX_USER_LENGTH
@@ -33,6 +34,8 @@ def to_cri_image(info: ImageInfo) -> cri.Image:
     image = cri.Image(
         id=info.id, repo_tags=sorted(info.tags), repo_digests=sorted(info.digests), size=size, pinned=info.pinned
     )
+    if any(info.loaded_at.values()):
+        image.spec.annotations[LOADED_ANNOTATION] = "true"
     user = info.user.partition(":")[0]
     if (uid := parse_id(user)) is not None:
         image.uid.value = uid

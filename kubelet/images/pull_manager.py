@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from apimachinery import timestamps
 from component_base.clock import Clock
+from contracts.loaded_images import LOADED_ANNOTATION
 from kubelet.images.credentials import RegistryCredential
 from kubelet.images.pull_records import (
     MAX_SECRETS,
@@ -82,8 +83,11 @@ class ImagePullManager:
         return True
 
     def _read_record(self, image: str, found: cri.Image) -> tuple[ImagePulledRecord | None, bool]:
+        # Records are kept by ID. Whoever pulls a copy of a preloaded image must not lock out its users.
+        if LOADED_ANNOTATION in found.spec.annotations:
+            return None, False
         record = self._records.pulled.get(found.id)
-        # Records are kept by ID. Whoever pulls a copy of a preloaded image must not lock out the users of its tag.
+        # Other runtimes and `ctr` do not mark what they have loaded, so only a tag can show it.
         if record is not None and _is_preloaded(image, found, record):
             record = None
         return record, record is not None or self._records.intents.get(image) is not None

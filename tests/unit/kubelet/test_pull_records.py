@@ -11,6 +11,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from component_base.rpc import Code
+from cri_shim.image_service import to_cri_image
+from cri_shim.images.image_catalog import ImageInfo
 from kubelet.config_object_cache import FetchedSecret
 from kubelet.cri.client import CriError
 from kubelet.images.credentials import DOCKER_CONFIG, matching_credentials
@@ -152,6 +154,23 @@ async def test_a_pulled_copy_does_not_lock_a_preloaded_tag(node: Node, image: st
     node.runtime.image_status = AsyncMock(return_value=found)  # type: ignore[method-assign]
     assert await node.start(secret("right"), policy="Always") == ""
     assert await node.start(image=image, policy="Never") == ("" if is_accessible else "ErrImageNeverPull")
+
+
+@pytest.mark.parametrize("image", [DIGEST, f"mine@{DIGEST}"])
+@pytest.mark.parametrize(
+    ("loaded_at", "policy", "waits"),
+    [(1.0, NEVER_PRELOADED, ""), (0.0, NEVER_PRELOADED, "ErrImageNeverPull"), (1.0, ALWAYS, "ErrImageNeverPull")],
+)
+async def test_a_pulled_copy_does_not_lock_a_loaded_image_that_has_lost_its_tag(
+    tmp_path: Path, image: str, loaded_at: float, policy: str, waits: str
+) -> None:
+    node = Node(tmp_path, policy)
+    found = ImageInfo(DIGEST, {}, "", 0, tags=[PRIVATE], loaded_at={DIGEST: loaded_at, PRIVATE: 0.0})
+    node.runtime.image_status = AsyncMock(return_value=to_cri_image(found))  # type: ignore[method-assign]
+    assert await node.start(secret("right"), policy="Always") == ""
+    assert await node.start(image=image, policy="Never") == waits
+    await node.access.begin_pull(image)  # as by a pod that is deleted during its pull
+    assert await node.start(image=image, policy="Never") == waits
 
 
 async def test_pull_across_restart_stays_private(node: Node) -> None:

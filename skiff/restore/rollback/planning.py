@@ -195,6 +195,7 @@ class _Comparison:
         steps = object_plan.plan(self._saved, live, self._data.is_used_by, self._include)
         self.lines += [
             "stop its pods, except those without a controller",
+            *pod_quota.describe_slow_pods(live),
             *self._describe_saving(),
             *self._data.lines,
             *await self._check_directories(),

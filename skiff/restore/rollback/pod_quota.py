@@ -29,6 +29,8 @@ from skiff.volumes.placement import controller_of
 CACHE_SECONDS = 1.0
 #: How long a Job's controller gets to delete its pods. One that the rollback deletes can count as a failure.
 SUSPEND_SECONDS = 60.0
+#: The plan warns of a longer grace period.
+LONG_GRACE_SECONDS = 300
 _POD_CREATORS = (
     "/apis/apps/v1/{}/replicasets", "/apis/apps/v1/{}/statefulsets", "/apis/apps/v1/{}/daemonsets",
     "/apis/batch/v1/{}/jobs", "/api/v1/{}/replicationcontrollers",
@@ -46,6 +48,16 @@ def show_jobs_as_before(objects: Sequence[SavedObject], progress: Progress | Non
 def is_restartable(pod: Obj) -> bool:
     """Returns whether a pod is running or waiting, and has a controller that would create it again."""
     return not is_finished(pod) and controller_of(pod) is not None
+
+
+def describe_slow_pods(objects: Sequence[SavedObject]) -> list[str]:
+    """Returns a warning for each pod with a long grace period. It is not shortened, since a database may need it."""
+    lines = []
+    for pod in (obj for obj in objects if obj.resource == "pods" and is_restartable(obj.body)):
+        seconds = min(field(pod.body, "spec.terminationGracePeriodSeconds", 0), volume_pods.MAX_GRACE_SECONDS)
+        if seconds > LONG_GRACE_SECONDS:
+            lines.append(f"warning: pod {pod.name} may take up to {seconds / 60:.0f} minutes to stop")
+    return lines
 
 
 def stops_pods(quota: Obj | None) -> bool:

@@ -60,6 +60,14 @@ def test_a_dry_run_shows_everything_that_would_change(site: Site) -> None:
     assert output.count("revert") == 2
 
 
+def test_the_plan_names_a_pod_that_may_take_long_to_stop(site: Site) -> None:
+    site.cluster.apply(workload("Deployment", "db:1", "", {"terminationGracePeriodSeconds": 3600}))
+    upgrade(site)
+    output = changes_nothing(site, "--dry-run", 0)
+    assert "warning: pod db-" in output
+    assert output.count("may take up to") == output.count("may take up to 60 minutes to stop") == 1
+
+
 def test_wrong_names_change_nothing(site: Site) -> None:
     upgrade(site)
     site.cluster.apply(obj("Namespace", "newer"))

@@ -25,6 +25,8 @@ CSI_DRIVERS = "/apis/storage.k8s.io/v1/csidrivers"
 CAPACITIES = "/apis/storage.k8s.io/v1/csistoragecapacities"
 ATTRIBUTES_CLASSES = "/apis/storage.k8s.io/v1/volumeattributesclasses"
 
+#: On the PVC of an anonymous volume that `skiff compose` has left behind. Users delete PVCs by this label.
+DETACHED_LABEL = "skiff.dev/compose-detached"
 BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"

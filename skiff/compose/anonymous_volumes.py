@@ -1,7 +1,8 @@
 """Gives anonymous volumes, including an image's VOLUMEs, the lifetime that they have in Docker.
 
 Each is a PVC whose annotation names its service and path. It stays attached through crashes and edits, until `down`
-labels it as detached. Nothing attaches or deletes it after that.
+labels it as detached. Nothing deletes it after that, and only a workload that mounts it, such as a restored one,
+attaches it again.
 """
 
 import itertools
@@ -9,6 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from apimachinery import Obj
 from component_base.suggested_commands import shell_command
+from contracts.volumes import DETACHED_LABEL
 from skiff.compose.objects import ProjectObjects, is_running, is_used, name_of, path_of, service_of
 from skiff.compose.project import Project, object_name
 from skiff.compose.storage import (
@@ -20,8 +22,6 @@ from skiff.compose.storage import (
 )
 from skiff.errors import CommandError
 from skiff.node.config import oldest_version
-
-DETACHED_LABEL = "skiff.dev/compose-detached"
 
 
 def _listed_paths(service: Obj) -> list[str]:
@@ -148,6 +148,13 @@ def replaced(project: Project, claims: Sequence[Obj], services: Collection[str])
 def of_services(project: Project, claims: Sequence[Obj], services: Collection[str]) -> list[Obj]:
     """Returns the attached PVCs of services, by `object_name`."""
     return [claim for (name, _), claim in _attached(project, claims) if object_name(name) in services]
+
+
+async def reattach(objects: ProjectObjects, workloads: Sequence[Obj]) -> None:
+    """Removes the label from the detached PVCs that these workloads mount."""
+    for claim in await objects.owned("PersistentVolumeClaim"):
+        if is_detached(claim) and is_used(claim, workloads):
+            await objects.client.patch(path_of(claim), {"metadata": {"labels": {DETACHED_LABEL: None}}})
 
 
 async def detach(objects: ProjectObjects, claims: Sequence[Obj]) -> None:

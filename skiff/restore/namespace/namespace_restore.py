@@ -16,6 +16,7 @@ from component_base.clock import Clock
 from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts.load_balancers import PREFERRED_IPS_ANNOTATION
+from contracts.volumes import DETACHED_LABEL
 from etcd_raft.entry import snapshot_items
 from kubeclient.discovery import DiscoveryCache
 from kubeclient.rest import MERGE_PATCH, RestClient
@@ -238,6 +239,7 @@ async def create(
                 current = await _ensure(saved, report, client, keeps_managers=not is_copy)
                 if saved.namespace and current["metadata"].get("deletionTimestamp"):
                     raise CommandError("it is being deleted; run this again when it is gone")
+                await _reattach_claims(SavedObject(saved.resource, current), client)
                 await _finish_workload(saved, current, clock, client)
                 if not accept_labels:
                     _check_labels(saved, current)
@@ -271,6 +273,16 @@ async def create(
             "labels, policies and quotas; fix those and run this again"
         )
     return problems
+
+
+async def _reattach_claims(workload: SavedObject, client: RestClient) -> None:
+    """Removes DETACHED_LABEL from the PVCs that a live workload mounts, so that no cleanup deletes them."""
+    if not (workload.pod_spec and workload.pod_spec.get("volumes")):
+        return
+    collection = f"/api/v1/namespaces/{workload.namespace}/persistentvolumeclaims"
+    for claim in (await client.get(collection, {"labelSelector": DETACHED_LABEL}))["items"]:
+        if workload.uses_claim(name := claim["metadata"]["name"]):
+            await client.patch(f"{collection}/{name}", {"metadata": {"labels": {DETACHED_LABEL: None}}}, MERGE_PATCH)
 
 
 async def _reconnect_owners(

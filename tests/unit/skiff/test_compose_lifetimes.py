@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from apimachinery import Obj
+from apimachinery.patch import merge_patch
 from kubeclient.exec_credentials import ExecAuthClient
 from skiff.commands import compose
 from skiff.compose import anonymous_volumes, lifecycle, manifests, target
@@ -42,7 +43,8 @@ class Store:
         del self.objects[path]
 
     async def patch(self, path: str, body: Obj) -> None:
-        self.objects[path]["metadata"]["labels"] |= body["metadata"]["labels"]
+        metadata = self.objects[path]["metadata"]
+        metadata["labels"] = merge_patch.apply(metadata["labels"], body["metadata"]["labels"])
 
     def of_kind(self, kind: str) -> list[Obj]:
         return [obj for obj in self.objects.values() if obj["kind"] == kind]
@@ -271,3 +273,21 @@ async def test_up_after_a_failed_renewal_replaces_the_volumes_only_on_request(
     await up(renew)
     attached = {name_of(claim) for claim in store.of_kind(CLAIM) if not anonymous_volumes.is_detached(claim)}
     assert set(store.mounted_claims()) == attached == {f"db-listed.{number}", f"db-data.{number}"}
+
+
+async def test_a_detached_volume_that_a_restored_workload_mounts_stays(monkeypatch: pytest.MonkeyPatch) -> None:
+    store = Store()
+    restored = store.up(database())
+    saved = dict(store.objects)
+    await store.down(database())
+    store.up(database())
+    store.objects |= saved
+    deployer = AsyncMock(applied={"db"}, apply=AsyncMock(return_value={}))
+    monkeypatch.setattr(lifecycle, "Deployer", lambda _: deployer)
+    monkeypatch.setattr(lifecycle, "ports", AsyncMock())
+    monkeypatch.setattr(lifecycle, "_prepare_images", Mock())
+    monkeypatch.setattr(target, "check", Mock())
+    await lifecycle.up(store.view(database()), target.Target(None), lifecycle.UpOptions())
+    store.apply([document for document in deployer.apply.call_args.args[0] if document.kind != CLAIM])
+    attached = {name_of(claim) for claim in store.of_kind(CLAIM) if not anonymous_volumes.is_detached(claim)}
+    assert set(store.mounted_claims()) == attached == set(restored)

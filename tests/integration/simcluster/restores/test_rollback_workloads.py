@@ -203,3 +203,19 @@ def test_the_next_upgrade_starts_what_was_left_stopped(site: Site) -> None:
     site.cluster.apply(*newer)
     site.cluster.advance_clock(seconds=61)
     assert len(site.running()) == len(KINDS) + 1
+
+
+@pytest.mark.parametrize("is_rollback", [True, False])
+def test_a_volume_that_compose_has_detached_is_attached_with_its_workload(site: Site, is_rollback: bool) -> None:
+    """Otherwise the cleanup that `skiff compose down` suggests would delete the restored data."""
+    site.cluster.apply(claim(), claim("unused"), workload("Deployment", "db:1"))
+    site.back_up()
+    site.cluster.delete("deployment/db")
+    site.cluster.wait("deployment/db", "deleted")
+    for name in ("data", "unused"):
+        site.cluster.patch(f"pvc/{name}", {"metadata": {"labels": {"skiff.dev/compose-detached": "true"}}})
+    if is_rollback:
+        site.roll_back()
+    else:
+        site.restore("--keep-volumes")
+    assert [pvc["metadata"]["name"] for pvc in site.cluster.list("pvc") if pvc["metadata"].get("labels")] == ["unused"]

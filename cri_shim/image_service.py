@@ -7,6 +7,7 @@ from typing import NamedTuple
 from component_base.rpc import CallContext, Code, RpcError
 from contracts.loaded_images import LOADED_ANNOTATION
 from cri_shim.containers.users import parse_id
+from cri_shim.images.builtin_images import BUILTIN_IMAGES
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.images.image_documents import MAX_BLOB_BYTES, MAX_USER_LENGTH
 from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
@@ -122,7 +123,7 @@ class ImageService:
             return image
         if image is not None and not image.is_loaded_as(reference):
             return None
-        if self._backend.shared_images is None or reference.digest or (image is not None and image.pinned):
+        if self._backend.shared_images is None or reference.digest or str(reference) in BUILTIN_IMAGES:
             return image
         loaded_at = image.loaded_at[str(reference)] if image is not None else -1.0
         unchecked = await self._backend.shared_images.copy_newer(reference, loaded_at)

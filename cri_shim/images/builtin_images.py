@@ -97,6 +97,8 @@ def pause_image(architecture: str) -> BuiltImage:
 
 
 TOOLBOX_IMAGE = "skiff.local/toolbox:latest"
+#: Each node makes its own, so they are neither backed up nor copied from other nodes.
+BUILTIN_IMAGES = frozenset({TOOLBOX_IMAGE, DEFAULT_PAUSE_IMAGE})
 ELF_MAGIC = b"\x7fELF"
 #: Names in /bin that are not symlinks to BusyBox.
 REPLACED_APPLETS = ("sh", "ash", "wget")

@@ -155,6 +155,8 @@ class ArchiveImage:
 
     names: tuple[str, ...]
     entry: Mapping[str, Any]
+    #: The time of its original build or load, or 0 if it counts as new.
+    loaded_at: float = 0.0
 
 
 class ImageLoader:
@@ -216,14 +218,14 @@ class ImageLoader:
                     raise ArchiveError(f"{path} is corrupt or not an image archive ({error})") from error
 
     async def load_layout_entry(self, directory: Path, entry: Mapping[str, Any], name: str) -> None:
-        """Imports one entry of the index of an OCI layout directory, whatever the state of the others.
+        """Imports one entry of the index of a backup's OCI layout, whatever the state of the others.
 
-        Raises ArchiveError.
+        The image keeps its `saved_load_time`. Raises ArchiveError.
         """
         files = DirectoryFiles(directory)
         async with self._content.lease() as lease:
             try:
-                image = ArchiveImage((str(parse_reference(name)),), entry)
+                image = ArchiveImage((str(parse_reference(name)),), entry, saved_load_time(entry))
                 await self._import(files, [image], [await self._store_layout(files, entry, lease)], lease)
             except (OSError, *CORRUPT_ARCHIVE_ERRORS) as error:
                 raise ArchiveError(str(error)) from error
@@ -258,7 +260,7 @@ class ImageLoader:
         digests = [await self._content.unpack(manifest, lease) for manifest in manifests]
         # Create names last: until then the images are invisible, and after a failure they are collected with the lease.
         for image, manifest, digest in zip(images, manifests, digests, strict=True):
-            await self._set_names(manifest, [*image.names, digest], lease)
+            await self._set_names(manifest, [*image.names, digest], lease, image.loaded_at)
         await self._set_digest_names(files, list(zip(images, manifests, strict=True)), lease)
         return [
             display_name
@@ -311,15 +313,17 @@ class ImageLoader:
                 if (alias := f"{parse_reference(name).name}@{top.digest}") not in existing:
                     await self._content.set_name(alias, top.media_type, top.digest, len(top.body), labels, lease)
 
-    async def _set_names(self, manifest: bytes, names: Sequence[str], lease: str) -> None:
-        media_type = json.loads(manifest).get("mediaType") or MANIFEST_TYPE
+    async def _next_load_time(self, names: Sequence[str]) -> float:
         # Nodes copy the build with the latest time, so that must grow even after the clock was set back.
         replaced = [record for record in await self._content.names() if record.name in names]
         previous = max((float(record.labels.get(LOADED_LABEL, 0)) for record in replaced), default=0.0)
         if self._peer_time:
             previous = max(previous, await self._peer_time([name for name in names if not name.startswith("sha256:")]))
-        loaded_at = max(self._content.clock.now(), math.nextafter(previous, math.inf))
-        labels = {**MANAGED_LABELS, LOADED_LABEL: str(loaded_at)}
+        return max(self._content.clock.now(), math.nextafter(previous, math.inf))
+
+    async def _set_names(self, manifest: bytes, names: Sequence[str], lease: str, loaded_at: float = 0.0) -> None:
+        media_type = json.loads(manifest).get("mediaType") or MANIFEST_TYPE
+        labels = {**MANAGED_LABELS, LOADED_LABEL: str(loaded_at or await self._next_load_time(names))}
         for name in names:
             name_labels = (
                 labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}
@@ -347,6 +351,11 @@ class ImageLoader:
             await self._content.write(f"load-{digest}", content(), digest=digest, size=size, lease=lease)
         suffix = "+gzip" if head[:2] == b"\x1f\x8b" else "+zstd" if head in ZSTD_MAGICS else ""
         return {"mediaType": LAYER_TYPE + suffix, "digest": digest, "size": size}
+
+
+def saved_load_time(entry: Mapping[str, Any]) -> float:
+    """Returns when the image of a backup's index entry was built or loaded; 0 if unknown. Raises ValueError."""
+    return float(entry["annotations"].get(LOADED_LABEL, 0))
 
 
 def _blob_digests(manifest: bytes) -> list[str]:

@@ -17,12 +17,11 @@ from component_base.clock import SystemClock
 from component_base.durability import rename, write_private
 from component_base.logs import escape_control_chars
 from component_base.rpc import RpcError
-from cri_shim.entry import DEFAULT_PAUSE_IMAGE
-from cri_shim.images.builtin_images import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import BUILTIN_IMAGES
 from cri_shim.images.image_build import blob_path, sha256_digest
-from cri_shim.images.image_catalog import is_outage
+from cri_shim.images.image_catalog import LOADED_LABEL, is_outage
 from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, Digest, ImageManifest, decode_untrusted_json
-from cri_shim.images.image_load import ArchiveError
+from cri_shim.images.image_load import ArchiveError, saved_load_time
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
 from cri_shim.images.layer_digests import DamagedBlobError, Layer, image_layers, matches_diff_id
@@ -78,14 +77,15 @@ async def local_images(layout: Layout) -> tuple[list[Obj], list[str]]:
     failures = []
     async with open_images(f"unix://{layout.containerd_socket}") as images:
         for image in await images.all():
-            for tag in set(image.tags) - {TOOLBOX_IMAGE, DEFAULT_PAUSE_IMAGE}:
+            for tag in set(image.tags) - BUILTIN_IMAGES:
                 if not image.is_loaded_as(parse_reference(tag)):
                     continue
                 try:
                     if layer := await images.find_wrong_layer(image, tag):
                         failures.append(_describe_damage(tag, layer.mismatch))
                     else:
-                        entries.append({**await images.descriptor(image, tag), "annotations": {_NAME: tag}})
+                        annotations = {_NAME: tag, LOADED_LABEL: str(image.loaded_at[tag])}
+                        entries.append({**await images.descriptor(image, tag), "annotations": annotations})
                 except (RpcError, ValueError) as error:
                     if is_outage(error):
                         raise
@@ -241,7 +241,10 @@ async def import_restored(layout: Layout, report: Callable[[str], None]) -> list
 
 
 def merge_layouts(source: Path, target: Path) -> None:
-    """Moves the images of one OCI layout into another, whose names take precedence. Raises OSError or ValueError."""
+    """Moves the images of one OCI layout into another. Raises OSError or ValueError.
+
+    Of two images with one name, the newer build stays. If the layouts do not tell, that of `target` does.
+    """
     if not any(source.glob("blobs/*/*")):
         return
     if not target.exists():
@@ -249,8 +252,9 @@ def merge_layouts(source: Path, target: Path) -> None:
         return
     try:
         layouts = [json.loads((directory / "index.json").read_bytes())["manifests"] for directory in (source, target)]
-        entries = {entry["annotations"][_NAME]: entry for layout in layouts for entry in layout}
-    except (FileNotFoundError, LookupError, TypeError) as error:
+        oldest_first = sorted((entry for layout in layouts for entry in layout), key=saved_load_time)
+        entries = {entry["annotations"][_NAME]: entry for entry in oldest_first}
+    except (FileNotFoundError, LookupError, TypeError, AttributeError) as error:
         raise ValueError(f"an index of images is malformed ({error})") from error
     for blob in list(source.glob("blobs/*/*")):
         if not (merged := target / blob.relative_to(source)).exists():

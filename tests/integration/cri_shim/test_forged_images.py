@@ -108,7 +108,13 @@ async def reported_image(shim: Node, image: str, name: str) -> str:
 
 
 def layout_of(shim: Node, directory: Path = Path()) -> Any:
-    return SimpleNamespace(containerd_socket=shim.containerd_socket, restored_images=directory)
+    root = shim.directory / "root"
+    return SimpleNamespace(containerd_socket=shim.containerd_socket, containerd_root=root, restored_images=directory)
+
+
+async def export(shim: Node, directory: Path) -> None:
+    entries, _ = await saved_images.local_images(layout_of(shim))
+    assert saved_images.export(entries, layout_of(shim), directory) == []
 
 
 async def backed_up(shim: Node, name: str) -> list[str]:
@@ -293,6 +299,20 @@ async def test_a_bad_restored_image_does_not_stop_the_others(shim: Node, tmp_pat
         await images.load_built(bad)
     assert await saved_images.import_restored(layout_of(shim, directory), lines.append) == []
     assert (lines[1:], directory.exists()) == ([f"restored image {lacking.name}"], False)
+
+
+async def test_a_restored_image_keeps_the_time_of_its_build(
+    shim: Node, store: ImageStore, victim: BuiltImage, tmp_path: Path
+) -> None:
+    """Otherwise it would count as newer than all builds since the backup."""
+    before = await store.find(victim.name)
+    await export(shim, tmp_path / "restored")
+    await store.remove(victim.name)
+    assert await saved_images.import_restored(layout_of(shim, tmp_path / "restored"), print) == []
+    after = await store.find(victim.name)
+    assert before
+    assert after
+    assert after.loaded_at[victim.name] == before.loaded_at[victim.name]
 
 
 # Builds

@@ -28,6 +28,8 @@ class Worker:
     unchecked: list[UncheckedSource]
     has_copy: bool = True
     now: int = 1
+    name: str = NAME
+    is_pinned: bool = False
 
     def __post_init__(self) -> None:
         shim = SimpleNamespace(now_ns=lambda: self.now)
@@ -35,14 +37,15 @@ class Worker:
         self.service = ImageService(cast(Any, backend))
 
     async def find(self, _: str) -> ImageInfo | None:
-        return ImageInfo("sha256:old", {}, "", 1, [NAME], loaded_at={NAME: 1}) if self.has_copy else None
+        image = ImageInfo("sha256:old", {}, "", 1, [self.name], pinned=self.is_pinned, loaded_at={self.name: 1})
+        return image if self.has_copy else None
 
     async def copy_newer(self, *_: object) -> list[UncheckedSource]:
         return self.unchecked
 
     async def pull(self) -> str:
         """Returns the warning."""
-        image = cri.ImageSpec(image=NAME)
+        image = cri.ImageSpec(image=self.name)
         await self.service.pull_image(cri.PullImageRequest(image=image), cast(Any, None))
         status = await self.service.image_status(cri.ImageRequest(image=image, verbose=True), cast(Any, None))
         return status.info.get("pullWarning", "")
@@ -62,6 +65,11 @@ async def test_a_slow_node_fails_the_pull_for_a_while_each_time() -> None:
 
 async def test_a_lost_node_delays_no_pod() -> None:
     assert "node lost" in await Worker([DOWN]).pull()
+
+
+@pytest.mark.parametrize(("name", "is_queried"), [(NAME, True), ("skiff.local/toolbox:latest", False)])
+async def test_an_own_or_restored_build_may_be_outdated_too(name: str, is_queried: bool) -> None:
+    assert ("node lost" in await Worker([DOWN], name=name, is_pinned=True).pull()) == is_queried
 
 
 async def test_without_a_copy_the_error_names_the_node() -> None:

@@ -2,6 +2,7 @@
 
 import copy
 import itertools
+import json
 import os
 import shutil
 from collections.abc import Callable
@@ -204,6 +205,20 @@ def test_the_images_of_control_plane_nodes_are_merged(site: LostCluster) -> None
     index = (site.new.restored_images / "index.json").read_text()
     assert (index.count('"a"'), index.count('"b"'), "forged" in index) == (1, 1, False)
     assert sorted(path.name for path in site.new.restored_images.glob("blobs/*/*")) == ["a", "b"]
+
+
+@pytest.mark.parametrize(("times", "newest"), [(("9.5", "10.5"), "b"), (("10.5", "9.5"), "a")])
+def test_the_newest_build_of_a_tag_is_restored(site: LostCluster, times: tuple[str, str], newest: str) -> None:
+    site.back_up()
+    for node, time in zip("ab", times, strict=True):
+        entry = {"digest": node, "annotations": {"io.containerd.image.name": "both", "skiff.dev/loaded": time}}
+        files = site.restic.files[site.backups[0].node(node).snapshot]
+        files |= dict.fromkeys(("/images", "/images/blobs", "/images/blobs/sha256"))
+        files[f"/images/blobs/sha256/{node}"] = b""
+        files["/images/index.json"] = json.dumps({"manifests": [entry]}).encode()
+    site.restore()
+    [entry] = json.loads((site.new.restored_images / "index.json").read_text())["manifests"]
+    assert entry["digest"] == newest
 
 
 @pytest.fixture

@@ -18,6 +18,7 @@ ROLLBACK_QUOTA = "skiff-rollback"
 PROGRESS = "backup.skiff.dev/rollback"
 #: A rollback sets and removes this annotation of a workload, so that its controller stops backing off.
 WAKE_UP = "backup.skiff.dev/restarted"
+_TAG_PREFIX = "skiff.local/rollback:"
 _IDS = re.compile("[0-9a-f]{1,128}")
 
 
@@ -59,6 +60,16 @@ def read(quota: Obj) -> Progress | None:
         return msgspec.json.decode((quota["metadata"].get("annotations") or {}).get(PROGRESS, ""), type=Progress)
     except (msgspec.MsgspecError, RecursionError):
         return None
+
+
+def rollback_tag(image_id: str) -> str:
+    """Returns the name under which a rollback runs a local image. Only images with a tag are saved, shared and kept."""
+    return _TAG_PREFIX + image_id.removeprefix("sha256:")
+
+
+def tagged_image_id(name: str) -> str:
+    """Returns the image ID in a `rollback_tag`, or "" for any other name."""
+    return f"sha256:{name.removeprefix(_TAG_PREFIX)}" if name.startswith(_TAG_PREFIX) else ""
 
 
 def quota_path(namespace: str) -> str:

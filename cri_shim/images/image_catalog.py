@@ -221,6 +221,18 @@ class ImageCatalog:
             if record.name != info.id:
                 await self._content.remove_name(record.name, sync=True)
 
+    async def tag_loaded(self, info: ImageInfo, tag: str) -> None:
+        """Gives a built, loaded or copied image another tag, which pins it.
+
+        Does nothing for a pulled image, since that tag would offer it to all pods and nodes.
+        """
+        for record in await self._content.names():
+            target = record.target
+            if target.digest == info.targets.get(record.name) and not info.is_pulled(record.name):
+                labels = {**MANAGED_LABELS, PINNED_LABEL: "pinned", LOADED_LABEL: str(info.loaded_at[record.name])}
+                await self._content.set_name(tag, target.media_type, target.digest, target.size, labels, "")
+                return
+
     async def descriptor(self, info: ImageInfo, text: str) -> dict[str, Any]:
         """Returns the OCI descriptor of the manifest that is stored under a name, as in the index of an OCI layout.
 

@@ -37,6 +37,7 @@ class ImageStore:
         loader = ImageLoader(content, self.architecture, peer_time)
         self.load, self.load_built, self.all = loader.load_archive, loader.load_built, self._catalog.list
         self.find = self._catalog.find
+        self.tag_loaded = self._catalog.tag_loaded
         self.descriptor = self._catalog.descriptor
         self.load_entry = loader.load_layout_entry
         self.load_and_repair = loader.load_incrementally

@@ -4,7 +4,7 @@ import json
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import AbstractContextManager, suppress
 from functools import lru_cache, partial
 from pathlib import Path
@@ -17,9 +17,10 @@ from component_base.clock import SystemClock
 from component_base.durability import rename, write_private
 from component_base.logs import escape_control_chars
 from component_base.rpc import RpcError
+from contracts.rollbacks import rollback_tag, tagged_image_id
 from cri_shim.images.builtin_images import BUILTIN_IMAGES
 from cri_shim.images.image_build import blob_path, sha256_digest
-from cri_shim.images.image_catalog import LOADED_LABEL, is_outage
+from cri_shim.images.image_catalog import LOADED_LABEL, find_image, is_outage
 from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, Digest, ImageManifest, decode_untrusted_json
 from cri_shim.images.image_load import ArchiveError, saved_load_time
 from cri_shim.images.image_refs import parse_reference
@@ -238,6 +239,48 @@ async def import_restored(layout: Layout, report: Callable[[str], None]) -> list
         index.unlink(missing_ok=True)
     file_move_journal.remove(directory)
     return problems
+
+
+async def resolve_tags(layout: Layout, tags: Iterable[str]) -> dict[str, list[str]]:
+    """Returns the ID and the repository digests of the image under each tag that this node has. Raises RpcError."""
+    async with open_images(f"unix://{layout.containerd_socket}") as images:
+        present = await images.all()
+    found = {}
+    for tag in tags:
+        with suppress(ValueError):  # a pod can have an invalid reference
+            if image := find_image(present, tag):
+                found[tag] = [image.id, *(name.partition("@")[2] for name in image.digests)]
+    return found
+
+
+async def tag_for_rollback(layout: Layout, image_ids: Collection[str]) -> list[str]:
+    """Gives this node's local images with these IDs their `rollback_tag`. Raises RpcError.
+
+    Returns the IDs whose tag exists. The owner may have built a substitute for a lost image under it.
+    """
+    async with open_images(f"unix://{layout.containerd_socket}") as images:
+        for image in await images.all():
+            if image.id in image_ids:
+                await images.tag_loaded(image, rollback_tag(image.id))
+        tags = {tag for image in await images.all() for tag in image.tags}
+    return [image_id for image_id in image_ids if rollback_tag(image_id) in tags]
+
+
+async def import_for_rollback(layout: Layout, directory: Path, image_ids: Collection[str]) -> list[str]:
+    """Loads the images with these IDs from a restored OCI layout, only under their `rollback_tag`. Returns their IDs.
+
+    Raises ArchiveError, RpcError, OSError, ValueError or LookupError.
+    """
+    entries = {}
+    for entry in json.loads((directory / "index.json").read_bytes())["manifests"]:
+        manifest = json.loads((directory / blob_path(entry["digest"])).read_bytes())
+        entries[manifest["config"]["digest"]] = entry
+        entries.setdefault(tagged_image_id(entry["annotations"][_NAME]), entry)  # it may be a substitute
+    found = [image_id for image_id in image_ids if image_id in entries]
+    async with open_images(f"unix://{layout.containerd_socket}") as images:
+        for image_id in found:
+            await images.load_entry(directory, entries[image_id], rollback_tag(image_id))
+    return found
 
 
 def merge_layouts(source: Path, target: Path) -> None:

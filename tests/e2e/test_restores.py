@@ -71,6 +71,11 @@ services:
     restart: always
     stop_grace_period: 1s
 """
+BUILT_SERVICE = """
+name: blog
+services:
+  web: {build: ., command: [sleep, 1d], volumes: [/data], restart: always, stop_grace_period: 1s}
+"""
 ON_WORKER = f"""
 apiVersion: apps/v1
 kind: StatefulSet
@@ -257,6 +262,40 @@ def test_an_upgrade_under_the_same_tag_is_rolled_back(lab: ShopHosts) -> None:
     skiff(a, "rollback", "-nshop", f"--backup={backup}", "--yes")
     assert lab.database() == first
     kubectl(a, "delete", "namespace", "shop")
+
+
+def test_a_rebuilt_compose_service_is_rolled_back_and_its_image_stays(lab: ShopHosts) -> None:
+    a, project = lab.a, lab.disk.with_name("blog")
+    project.mkdir()
+    (project / "compose.yaml").write_text(BUILT_SERVICE)
+
+    def deploy(version: int, command: str = "up") -> None:
+        (project / "Dockerfile").write_text(f"FROM {TOOLBOX_IMAGE}\nENV VERSION={version}\n")
+        variables = f"KUBECONFIG={a.kubeconfigs}/admin.conf PATH=$PATH:{TOOLS}/bin"
+        a.run("sh", "-c", f"cd {project}; {variables} {SKIFF} compose {command}", timeout=900)
+
+    def running_version() -> str:
+        return kubectl(a, "exec", "-nblog", "deployment/web", "--", "sh", "-c", "echo $VERSION").strip()
+
+    def roll_back(backup: str) -> str:
+        skiff(a, "rollback", "-nblog", f"--backup={backup}", "--yes")
+        assert running_version() == "1"
+        return kubectl(a, "get", "-nblog", "deployment/web", "-ojsonpath={..containers[0].image}").strip()
+
+    deploy(1)
+    first = lab.back_up()
+    deploy(2, "build")  # the pod keeps running, as after a failed migration
+    tag = roll_back(first)
+    skiff(a, "image", "prune")
+    assert tag in skiff(a, "image", "list", "--output=json")
+    second = lab.back_up()
+
+    for backup in (first, second):  # each has the image
+        deploy(2)
+        assert running_version() == "2"
+        skiff(a, "image", "rm", tag)
+        assert roll_back(backup) == tag
+    kubectl(a, "delete", "namespace", "blog")
 
 
 def test_a_workers_volumes_and_mount_point_keep_their_excluded_directories(lab: ShopHosts) -> None:

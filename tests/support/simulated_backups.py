@@ -29,7 +29,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from contracts.backup_manifests import Manifest, ManifestNode, ManifestVolume
 from contracts.restore_operations import RestoreOperation
-from contracts.rollbacks import quota_path
+from contracts.rollbacks import quota_path, rollback_tag
 from contracts.storage_operations import HostPath, Phase, VolumeTransfer
 from contracts.volume_records import DiskReport, VolumeRecord
 from kubeclient.discovery import discover_resources
@@ -56,7 +56,7 @@ from skiff.restore.files import host_directories, host_path_restore
 from skiff.restore.files.agent_service import NodeRestores
 from skiff.restore.namespace import namespace_restore, restore_outcome
 from skiff.restore.pvc import claim_restore
-from skiff.restore.rollback import objects, pod_quota
+from skiff.restore.rollback import node_images, objects, pod_quota
 from skiff.testing import Cluster
 from skiff.volumes import preconditions, transfer, volume_pods
 from skiff.volumes.agent.volumes import Inventory, NodeVolumes
@@ -88,6 +88,9 @@ class Site:
         self.directories: dict[str, str] = {}
         #: By the PVC's name, the UID of the last pod that its node has given it to.
         self.last_pods: dict[str, str] = {}
+        #: What each node has: the image IDs by tag, and those in its part of a backup.
+        self.tags: dict[str, str] = {}
+        self.saved_images: set[str] = set()
         #: Called when data have been restored.
         self.on_restore: Callable[[], object] = lambda: None
         #: The PVC of each transfer.
@@ -107,6 +110,7 @@ class Site:
         monkeypatch.setattr(operations.Cluster, "agent", lambda *_: nullcontext(SimpleNamespace(call=self._call_agent)))
         monkeypatch.setattr(host_directories, "serve_part", self._serve_part)
         monkeypatch.setattr(claim_restore, "serve_part", self._serve_part)
+        monkeypatch.setattr(node_images, "serve_part", self._serve_part)
         monkeypatch.setattr(RepositoryAccess, "directory", lambda _: None)
         monkeypatch.setattr(Repository, "has", lambda *_: True)
         monkeypatch.setattr(namespace_restore, "RETRY_DELAYS", (0.0, 0.2, 0.5))
@@ -312,6 +316,13 @@ class Site:
             report = DiskReport(generation=record.generation, isLive=not record.hold) if record else DiskReport()
             last_pod = self.last_pods.get(Volume(body).claim.name, "") if body else ""
             return Inventory(report, f"/volumes/{arguments[0]}", (), last_pod=last_pod)
+        if method is NodeRestores.resolve_tags:
+            return {tag: [image_id] for tag, image_id in self.tags.items()}
+        if method in (NodeRestores.tag_images, NodeRestores.restore_by_id):
+            available = self.tags.values() if method is NodeRestores.tag_images else self.saved_images
+            found = [image_id for image_id in arguments[-1] if image_id in available]
+            self.tags |= {rollback_tag(image_id): image_id for image_id in found}
+            return found
         if method is NodeRestores.check_host_path:
             return host_path_restore.Content.FILES
         if method is NodeRestores.restore_host_paths:

@@ -1,14 +1,16 @@
 """Decides which exact images a rollback runs instead of tags that have moved. Pure.
 
 Only a pod's node knows what it ran, and a worker can report anything. A digest is looked up in the tag's repository.
-A local image has only an ID, which on another node can be that of any image there.
+A local image has only an ID, which on another node can be that of any image there. It runs under its `rollback_tag`.
 """
 
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from dataclasses import field as dataclass_field
 
 from apimachinery import Obj
+from contracts.rollbacks import rollback_tag, tagged_image_id
 from cri_shim.images.image_refs import parse_reference
 from diagnostics.why.objects import field
 from kubeclient.drain import is_mirror_pod
@@ -42,19 +44,41 @@ class Evidence:
     saved_images: Collection[tuple[str, str]] = ()
 
 
-def moved_tags(stored: Sequence[SavedObject], live: Sequence[SavedObject]) -> dict[str, list[Report]]:
+@dataclass(frozen=True, slots=True)
+class NodeImages:
+    """Where tags point now. A running pod does not tell, since it keeps its image."""
+
+    #: By node and tag: the ID and the repository digests of the image.
+    digests: dict[str, dict[str, list[str]]] = dataclass_field(default_factory=dict)
+    #: By node: why it could not be queried, such as an earlier version of skiff.
+    errors: dict[str, str] = dataclass_field(default_factory=dict)
+
+    def may_differ(self, tag: str, images: Collection[str]) -> bool:
+        """Returns whether a node may have another image under a tag than these, which pods have reported."""
+        if self.errors and any(map(_is_id, images)):
+            return True
+        reported = {image.rpartition("@")[2] for image in images}
+        return any(tag in tags and reported.isdisjoint(tags[tag]) for tags in self.digests.values())
+
+
+def moved_tags(
+    stored: Sequence[SavedObject], live: Sequence[SavedObject], on_nodes: NodeImages | None = None
+) -> dict[str, list[Report]]:
     """Returns the reports at the backup for each tag that now has another image, or probably has, newest pod last.
 
     Otherwise an upgrade by a tag such as `latest` would not be undone. `stored` includes the backup's pods.
     """
-    before, now, in_templates = _reports(stored), _reports(live), _images(live)
+    before, now, in_templates = reports_by_tag(stored), reports_by_tag(live), _images(live)
+    always_pulled = {c.get("image") for obj in stored for c in _containers(obj) if c.get("imagePullPolicy") == "Always"}
     moved = {}
     for tag, reports in before.items():
         images = {report.image for report in reports}
         is_latest = tag.endswith(":latest") or ":" not in tag.rpartition("/")[2]
         running = {report.image for report in now.get(tag, ())}
         has_moved = not running <= images if running else is_latest or not in_templates.isdisjoint(images)
-        if has_moved:
+        # Only its registry knows what the next pull brings.
+        is_pulled_again = tag in always_pulled and not all(map(_is_id, images))
+        if has_moved or is_pulled_again or (on_nodes and on_nodes.may_differ(tag, images)):
             moved[tag] = reports
     return moved
 
@@ -87,6 +111,31 @@ def choose(
     return chosen
 
 
+def with_rollback_tags(
+    chosen: Mapping[str, str], moved: Mapping[str, Sequence[Report]], on_nodes: NodeImages
+) -> dict[str, str]:
+    """Replaces the IDs among the results of `choose` by their `rollback_tag`, if their nodes can create that."""
+    images = dict(chosen)
+    for tag, image in chosen.items():
+        if _is_id(image) and not any(report.node in on_nodes.errors for report in moved[tag]):
+            images[tag] = rollback_tag(image)
+    return images
+
+
+def describe(images: Mapping[str, str]) -> list[str]:
+    return [f"run {image} instead of {tag}, which may be newer now" for tag, image in images.items() if image != tag]
+
+
+def describe_untagged(images: Mapping[str, str], on_nodes: NodeImages) -> list[str]:
+    """Returns a warning for each ID that `with_rollback_tags` has left."""
+    reasons = "; ".join(on_nodes.errors.values())
+    return [
+        f"warning: {image} gets no tag, so backups lack it, and its node may remove it or have done so: {reasons}"
+        for image in images.values()
+        if _is_id(image) and reasons
+    ]
+
+
 def describe_unconfirmed(tag: str, reports: Sequence[Report]) -> str:
     found = dict.fromkeys(f"{report.image} on node {report.node}" for report in reversed(reports))
     return (
@@ -112,8 +161,21 @@ def pin(objects: Sequence[SavedObject], images: Mapping[str, str]) -> None:
     """Replaces tags by the results of `choose`, in place."""
     for saved in (each for owner in objects for each in (owner, *owner.dependents)):
         for container in _containers(saved):
-            if container.get("image") in images:
-                container["image"] = images[container["image"]]
+            _replace_image(container, "image", "imagePullPolicy", images)
+        for volume in field(saved.pod_spec, "volumes", ()):
+            _replace_image(volume.get("image") or {}, "reference", "pullPolicy", images)
+
+
+def _replace_image(source: Obj, name_key: str, policy_key: str, images: Mapping[str, str]) -> None:
+    if source.get(name_key) not in images:
+        return
+    source[name_key] = images[source[name_key]]
+    if _is_id(source[name_key]) and source.get(policy_key) == "Always":  # no registry has an ID
+        source[policy_key] = "IfNotPresent"
+
+
+def _is_id(image: str) -> bool:
+    return image.startswith("sha256:")
 
 
 def _possible_nodes(workload: SavedObject, volume_nodes: Mapping[str, str]) -> set[str]:
@@ -131,7 +193,7 @@ def _possible_nodes(workload: SavedObject, volume_nodes: Mapping[str, str]) -> s
     return {volume_nodes[claim] for claim in claims if claim in volume_nodes} or {""}
 
 
-def _reports(objects: Sequence[SavedObject]) -> dict[str, list[Report]]:
+def reports_by_tag(objects: Sequence[SavedObject]) -> dict[str, list[Report]]:
     """Returns the reports by tag, from the oldest pod's to the newest one's."""
     found: dict[str, list[Report]] = {}
     pods = (o for o in objects if o.resource == "pods" and not workload_state.is_finished("pods", o.body))
@@ -157,7 +219,9 @@ def _repository(reference: str) -> str:
 
 
 def _images(objects: Sequence[SavedObject]) -> set[str]:
-    return {container.get("image", "") for obj in objects for container in _containers(obj)}
+    """Returns the names of the containers' images, and the ID in each `rollback_tag`."""
+    names = {container.get("image", "") for obj in objects for container in _containers(obj)}
+    return names | set(filter(None, map(tagged_image_id, names)))
 
 
 def _containers(saved: SavedObject) -> list[Obj]:

@@ -17,7 +17,6 @@ from contracts.backup_manifests import Manifest
 from contracts.rollbacks import Progress
 from diagnostics.why.objects import field
 from skiff.backup import cluster_backup
-from skiff.backup.node_parts import serve_part
 from skiff.errors import CommandError
 from skiff.repository import repository_lease
 from skiff.repository.repository import Backups
@@ -25,13 +24,12 @@ from skiff.repository.restic import RepositoryAccess
 from skiff.repository.rollback_progress import progress_in
 from skiff.repository.saved_objects import CLAIMS, SavedObject
 from skiff.restore.files import host_directories
-from skiff.restore.files.agent_service import NodeRestores
 from skiff.restore.namespace import namespace_restore, restore_outcome, widened_access
 from skiff.restore.namespace.namespace_copy import start_patch, stop_patch
 from skiff.restore.operation.plan import Flags
 from skiff.restore.operation.run import Run, Steps
 from skiff.restore.pvc import claim_restore
-from skiff.restore.rollback import data_plan, object_plan, objects, planning, pod_quota, preflight
+from skiff.restore.rollback import data_plan, node_images, object_plan, objects, planning, pod_quota, preflight
 from skiff.restore.rollback.object_plan import JOBS, Action, Step
 from skiff.restore.rollback.pod_quota import PodQuota
 from skiff.restore.saved_namespace import SavedNamespace
@@ -160,6 +158,7 @@ class RollbackProcedure:
                 raise CommandError(f"the present state cannot be saved: {error}\n{_WITHOUT_SAVING}") from error
             await self._stop()
 
+        await node_images.keep(cluster, self._backups, self._manifest, self._findings.stored, self._progress.images)
         if planning.will_save(self._progress, self._flags):
             writer = repository_lease.new_writer(cluster, self._access)
             if await self._quota.find() is None:  # otherwise, the running one may be that of an interrupted attempt
@@ -247,30 +246,8 @@ class RollbackProcedure:
             entries = sorted((e for e in self._data.directories if e.node == node), key=lambda entry: entry.label)
             requests = [host_directories.request_for(self._manifest, entry) for entry in reversed(entries)]
             await host_directories.restore(self._backups, self._manifest, node, requests, cluster)
-        await self._load_images()
+        await node_images.load_removed(cluster, self._backups, self._manifest, self._findings.stored)
         self._run.problems += result.problems
-
-    async def _load_images(self) -> None:
-        """Loads the saved local images on the nodes that may have removed one which the pods need."""
-        nodes, lacking = await self._cluster.nodes(), set()
-        for pod in (obj.body for obj in self._findings.stored if obj.resource == "pods"):
-            node = pod["spec"].get("nodeName", "")
-            present = {name for image in field(nodes.get(node), "status.images", ()) for name in image.get("names", ())}
-            for status in (
-                *field(pod, "status.containerStatuses", ()),
-                *field(pod, "status.initContainerStatuses", ()),
-            ):
-                if status.get("imageID", "").startswith("sha256:") and status["image"] not in present:
-                    lacking.add(node)
-        for node in sorted(name for name in lacking if self._manifest.node(name).snapshot):
-            try:
-                async with serve_part(self._cluster, self._backups, self._manifest, node, node) as (
-                    agent,
-                    access,
-                ):
-                    await agent.call(NodeRestores.restore_images, access, self._manifest.node(node).snapshot)
-            except (CommandError, OSError) as error:
-                self._cluster.report(f"warning: the local images of node {node} are not restored: {error}")
 
     async def _steps(self) -> list[Step]:
         live = await objects.read_live(self._cluster, self._namespace, self._saved)

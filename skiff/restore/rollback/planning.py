@@ -34,7 +34,16 @@ from skiff.restore.operation.checkpoint import RestoreCheckpoint
 from skiff.restore.operation.plan import Flags, Plan
 from skiff.restore.pvc import claim_plan, claim_survey, free_space
 from skiff.restore.request import RestoreOptions, RestoreRequest
-from skiff.restore.rollback import data_plan, image_pins, node_pins, object_plan, objects, pod_quota, preflight
+from skiff.restore.rollback import (
+    data_plan,
+    image_pins,
+    node_images,
+    node_pins,
+    object_plan,
+    objects,
+    pod_quota,
+    preflight,
+)
 from skiff.restore.rollback.object_plan import JOBS, Action, Step
 from skiff.restore.saved_namespace import SavedNamespace
 
@@ -202,7 +211,7 @@ class _Comparison:
             *await objects.describe_cluster_scoped(cluster, self._saved, stored),
             *map(str, steps),
             *await self._check_node_pins(),
-            *(f"run {image} instead of {tag}, which may be newer now" for tag, image in self._progress.images.items()),
+            *image_pins.describe(self._progress.images),
             "start its pods",
             *_how_to_include(steps),
         ]
@@ -273,7 +282,10 @@ class _Comparison:
         pod_quota.show_jobs_as_before(live, earlier)
         running = (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body))
         jobs = frozenset(job.body["metadata"]["uid"] for job in running if not job.body["spec"].get("suspend"))
-        moved = image_pins.moved_tags(self._stored, live)
+        on_nodes = image_pins.NodeImages()
+        if not self._is_confirmed:  # otherwise the images are chosen
+            on_nodes = await node_images.query(self._cluster, self._stored)
+        moved = image_pins.moved_tags(self._stored, live, on_nodes)
         hostnames = node_pins.choose(self._saved, live, earlier.hostnames if earlier else {})
         node_pins.pin(self._saved, hostnames)
         self._progress = Progress(
@@ -281,7 +293,7 @@ class _Comparison:
             target=target,
             has_operation=True,
             ready=restore_outcome.expected_counts([obj for obj in live if obj.resource != "pods"]),
-            images=await self._choose_images(moved, live),
+            images=image_pins.with_rollback_tags(await self._choose_images(moved, live), moved, on_nodes),
             hostnames=hostnames,
             jobs=jobs,
         )
@@ -307,6 +319,7 @@ class _Comparison:
             self._progress = replace(self._progress, may_have_new_writes=True, jobs=jobs)
         image_pins.pin(self._saved, self._progress.images)
         self.lines += image_pins.describe_foreign(moved, self._progress.images)
+        self.lines += image_pins.describe_untagged(self._progress.images, on_nodes)
         unconfirmed = sorted(moved.keys() - self._progress.images.keys())
         self.obstacles += [image_pins.describe_unconfirmed(tag, moved[tag]) for tag in unconfirmed]
 

@@ -14,6 +14,7 @@ import pytest_asyncio
 
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import RpcError
+from contracts.rollbacks import rollback_tag
 from cri_shim.containerd_client import ContainerdClient
 from cri_shim.images.content_store import DIFF, chain_ids
 from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
@@ -313,6 +314,30 @@ async def test_a_restored_image_keeps_the_time_of_its_build(
     assert before
     assert after
     assert after.loaded_at[victim.name] == before.loaded_at[victim.name]
+
+
+@pytest.mark.parametrize("is_pruned", [False, True])
+async def test_the_image_of_a_rollback_is_pinned_saved_and_shared(
+    shim: Node, store: ImageStore, victim: BuiltImage, tmp_path: Path, is_pruned: bool
+) -> None:
+    layout, old, tag = layout_of(shim), image_id(victim), rollback_tag(image_id(victim))
+    await export(shim, tmp_path / "saved")
+    new = await store.load_built(replace(runnable_image("newer:1"), name=victim.name))
+    if is_pruned:
+        await store.remove(old)
+        assert await saved_images.tag_for_rollback(layout, [old]) == []
+        assert await saved_images.import_for_rollback(layout, tmp_path / "saved", [old]) == [old]
+    else:
+        assert await saved_images.tag_for_rollback(layout, [old]) == [old]
+    assert await saved_images.resolve_tags(layout, [victim.name, tag, "none", "?"]) == {victim.name: [new], tag: [old]}
+    assert [image.pinned for image in await store.all() if image.id == old] == [True]
+    assert await backed_up(shim, tag) == [await served_to_other_nodes(shim, tag)] == [victim.manifest_digest]
+
+
+@pytest.mark.usefixtures("store")
+async def test_a_rollback_does_not_share_a_pulled_image(shim: Node, registry: Registry) -> None:
+    await push_and_pull(shim, registry, private := runnable_image("private:1"))
+    assert await saved_images.tag_for_rollback(layout_of(shim), [image_id(private)]) == []
 
 
 # Builds

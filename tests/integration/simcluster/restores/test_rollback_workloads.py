@@ -13,6 +13,12 @@ def delete_jobs(site: Site) -> None:
     site.call(lambda client: client.delete("/apis/batch/v1/namespaces/shop/jobs", {"propagationPolicy": "Background"}))
 
 
+def report_image(site: Site, image_id: str) -> None:
+    site.cluster.wait_until_idle()
+    [status] = site.get("pod/web-0")["status"]["containerStatuses"]
+    site.cluster.patch("pod/web-0", {"status": {"containerStatuses": [status | {"imageID": image_id}]}}, "status")
+
+
 def test_each_kind_goes_back_and_the_undo_returns(site: Site) -> None:
     def deploy(version: int) -> None:
         target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "deployment"}
@@ -177,21 +183,41 @@ def test_a_moved_tag_is_pinned(site: Site) -> None:
 
 @pytest.mark.long
 def test_a_workers_image_id_needs_confirmation(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    def report(image_id: str) -> None:
-        site.cluster.wait_until_idle()
-        [status] = site.get("pod/web-0")["status"]["containerStatuses"]
-        site.cluster.patch("pod/web-0", {"status": {"containerStatuses": [status | {"imageID": image_id}]}}, "status")
-
     old, saved = f"sha256:{'1' * 64}", set[tuple[str, str]]()
     monkeypatch.setattr("skiff.backup.images.saved_ids", lambda *_: saved, raising=False)
+    site.cluster.simulate_pods("app=web", state="Running")  # simulated nodes have no local images
     site.cluster.apply(claim(), workload("StatefulSet", "web:1", ""))
-    report(old)
+    report_image(site, old)
     site.back_up()
-    report(f"sha256:{'2' * 64}")
+    report_image(site, f"sha256:{'2' * 64}")
     assert f"{old} on node" in site.roll_back(code=1)
     saved.add(("web:1", old))
+    site.saved_images.add(old)
     site.roll_back()
-    assert site.running() == [old]
+    assert site.running() == [f"skiff.local/rollback:{'1' * 64}"]
+
+
+def test_a_rebuilt_image_comes_back_before_anything_changes(site: Site) -> None:
+    """The pod still runs the old image, as after a failed migration, but its node has only the new one."""
+    old, kept = f"sha256:{'1' * 64}", f"skiff.local/rollback:{'1' * 64}"
+    site.cluster.simulate_pods("app=web", state="Running")
+    site.cluster.apply(claim(), workload("StatefulSet", "web:latest"))
+    report_image(site, old)
+    site.back_up()
+    site.tags["web:latest"] = old
+    assert "instead of" not in site.roll_back("--dry-run")
+    site.tags["web:latest"] = f"sha256:{'2' * 64}"
+    assert "no pod was stopped: no Ready node has the image" in site.roll_back(code=1)
+    site.saved_images.add(old)
+    for _ in range(2):
+        site.roll_back()
+        assert (site.started(), site.tags[kept]) == ({kept}, old)
+
+    report_image(site, old)
+    site.back_up()
+    del site.tags[kept]
+    site.roll_back(backup=-1)
+    assert site.tags[kept] == old
 
 
 def test_the_next_upgrade_starts_what_was_left_stopped(site: Site) -> None:

@@ -1,4 +1,4 @@
-"""A worker's report of its pods' images does not choose what a rollback runs on other nodes."""
+"""Which images a rollback runs. A worker's report of its pods' images does not choose that for other nodes."""
 
 from collections.abc import Sequence
 
@@ -7,6 +7,7 @@ import pytest
 from apimachinery import Obj
 from skiff.repository.saved_objects import SavedObject
 from skiff.restore.rollback import image_pins
+from skiff.restore.rollback.image_pins import NodeImages
 
 OLD, OTHER, NEW = (f"sha256:{digit * 64}" for digit in "123")
 EVIDENCE = image_pins.Evidence({"a"}, {"data": "w", "far": "v", "data-web-0": "w", "data-web-1": "v"})
@@ -90,3 +91,40 @@ def test_a_worker_does_not_overrule_another_nodes_digest(witness: str) -> None:
 @pytest.mark.parametrize("image", [OLD, OTHER])
 def test_the_owner_confirms_a_reported_image(image: str) -> None:
     assert chosen([pod("v", OLD), pod("w", OTHER)], live=image) == image
+
+
+@pytest.mark.parametrize(
+    ("image_id", "policy", "on_nodes", "has_moved"),
+    [
+        (OLD, "Always", NodeImages({"a": {"web:1": [OLD]}, "w": {}}), False),
+        (OLD, "IfNotPresent", NodeImages({"a": {"web:1": [NEW]}, "w": {"web:1": [OLD]}}), True),
+        (OLD, "IfNotPresent", NodeImages(errors={"a": "too old"}), True),
+        (f"web@{OLD}", "Always", NodeImages({"w": {"web:1": [OTHER, OLD]}}), True),
+        (f"web@{OLD}", "IfNotPresent", NodeImages({"w": {"web:1": [OTHER, OLD]}}, {"a": "too old"}), False),
+        (f"web@{OLD}", "IfNotPresent", NodeImages({"w": {"web:1": [OTHER, NEW]}}), True),
+    ],
+)
+def test_a_tag_can_move_under_a_running_pod(image_id: str, policy: str, on_nodes: NodeImages, has_moved: bool) -> None:
+    running = pod("w", image_id)
+    running.body["spec"]["containers"][0]["imagePullPolicy"] = policy
+    assert bool(image_pins.moved_tags([running], [running], on_nodes)) == has_moved
+
+
+@pytest.mark.parametrize(
+    ("errors", "image", "policy"),
+    [({}, f"skiff.local/rollback:{'1' * 64}", "Always"), ({"a": "too old"}, OLD, "IfNotPresent")],
+)
+def test_a_local_image_is_never_requested_from_a_registry(errors: dict[str, str], image: str, policy: str) -> None:
+    saved = workload(volumes=[{"image": {"reference": "web:1", "pullPolicy": "Always"}}])
+    spec, on_nodes = saved.body["spec"]["template"]["spec"], NodeImages(errors=errors)
+    spec["containers"][0]["imagePullPolicy"] = "Always"
+    moved = image_pins.moved_tags([pod("a", OLD)], [pod("a", NEW)])
+    images = image_pins.with_rollback_tags(image_pins.choose(moved, [saved], [], EVIDENCE), moved, on_nodes)
+    image_pins.pin([saved], images)
+    assert spec["containers"] == [{"name": "web", "image": image, "imagePullPolicy": policy}]
+    assert spec["volumes"] == [{"image": {"reference": image, "pullPolicy": policy}}]
+    assert len(image_pins.describe_untagged(images, on_nodes)) == len(errors)
+
+
+def test_the_tag_of_an_earlier_rollback_confirms_its_image() -> None:
+    assert chosen([pod("w", OLD)], live=f"skiff.local/rollback:{'1' * 64}") == OLD

@@ -49,7 +49,7 @@ async def query_node(proxies: ProxyHandlers, node: str, query: NodeQuery) -> Nod
         raise NodeUnavailableError("it keeps no access log, and may need an upgrade")
     try:
         return msgspec.json.decode(response.content, type=NodeReport)
-    except msgspec.DecodeError as error:
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise NodeUnavailableError("its kube-proxy does not respond properly") from error
 
 
@@ -136,15 +136,21 @@ def since(report: NodeReport, created: float) -> NodeReport:
 def merge_access_logs(
     reports: Mapping[str, NodeReport], warnings: list[str], positions: Mapping[str, str], limit: int
 ) -> api.AccessLog:
-    """Returns the newest `limit` lines of all nodes. A node without a report keeps its entry in `positions`."""
-    lines = [(line, node) for node, report in sorted(reports.items()) for line in report.lines]
-    lines.sort(key=lambda pair: pair[0].time)
-    skipped = max(0, len(lines) - limit)
-    if (skipped and positions) or any(report.hasGap for report in reports.values()):
+    """Returns at most `limit` lines, oldest first. A node without a report keeps its entry in `positions`.
+
+    The nodes take turns with their newest lines. A cut by time would let one node displace all others with its clock.
+    """
+    ranked = []
+    for node, report in reports.items():
+        for turn, line in enumerate(reversed(report.lines)):
+            ranked.append((turn, node, line))
+    ranked.sort(key=lambda item: (item[0], -item[2].time, item[1]))
+    kept = sorted(ranked[:limit], key=lambda item: (item[2].time, item[1], -item[0]))
+    if (len(ranked) > limit and positions) or any(report.hasGap for report in reports.values()):
         warnings = [*warnings, "some lines are left out, since requests arrive faster than they can be shown"]
     latest = {**positions, **{node: report.position for node, report in reports.items()}}
     return api.AccessLog(
-        entries=[api.AccessLogEntry(node, line.text) for line, node in lines[skipped:]],
+        entries=[api.AccessLogEntry(node, line.text) for _, node, line in kept],
         position=",".join(f"{node}:{position}" for node, position in sorted(latest.items())),
         warnings=warnings,
     )

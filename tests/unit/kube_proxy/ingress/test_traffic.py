@@ -4,15 +4,16 @@ import errno
 import threading
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
+import httpx
 import msgspec
 import pytest
 
-from apiserver.proxy.ingress_traffic import merge_access_logs, merge_traffic, since
+from apiserver.proxy.ingress_traffic import NodeUnavailableError, merge_access_logs, merge_traffic, query_node, since
 from component_base.clock import SystemClock
 from component_base.rotated_file import MEGABYTE, RotatedFile, RotationPolicy
-from contracts.ingress_traffic import MAX_REPORT_BYTES, MINUTES, NodeQuery, NodeReport
+from contracts.ingress_traffic import MAX_REPORT_BYTES, MINUTES, LogLine, NodeQuery, NodeReport
 from kube_proxy.ingress import access_log, traffic
 from kube_proxy.ingress.access_log import DROPPED_LINES, LogFileWriter
 from kube_proxy.ingress.traffic import TrafficStore
@@ -132,6 +133,30 @@ def test_the_lines_of_nodes_are_merged_by_time_and_a_silent_node_keeps_its_posit
     assert [entry.node for entry in merged.entries] == ["a", "b", "a"]
     assert merged.position == "a:run-2,b:run-2,c:run-7"
     assert "left out" in merged.warnings[0]
+
+
+def test_a_node_with_later_times_does_not_displace_the_lines_of_the_others() -> None:
+    reports = {
+        "busy": NodeReport(lines=[LogLine(time, f"busy {time}") for time in range(10, 15)]),
+        "idle": NodeReport(lines=[LogLine(1, "idle")]),
+        "ahead": NodeReport(lines=[LogLine(1e18, "ahead")] * 5),
+    }
+    merged = merge_access_logs(reports, [], {}, 5)
+    assert [entry.line for entry in merged.entries] == ["idle", "busy 13", "busy 14", "ahead", "ahead"]
+    assert merge_access_logs(reports, [], {}, 0).entries == []
+
+
+@pytest.mark.parametrize(
+    "body",
+    [b"{", b'{"position":"\xff"}', b'{"x":' + b"[" * 100_000, b" " * (MAX_REPORT_BYTES + 1)],
+    ids=["truncated", "not UTF-8", "nested", "large"],
+)
+async def test_a_node_with_a_malformed_response_is_only_left_out(body: bytes) -> None:
+    proxies = AsyncMock()
+    proxies.resolver.kubelet.return_value = Mock()
+    proxies.transport.client.return_value.send.return_value = httpx.Response(200, stream=httpx.ByteStream(body))
+    with pytest.raises(NodeUnavailableError):
+        await query_node(proxies, "w", NodeQuery(resource="accesslog"))
 
 
 def test_the_file_is_rotated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,6 +19,9 @@ from kubeclient.kubeconfig import KubeConfig, TokenSource
 #: Without an earlier reading, the rate is computed from the container's start, if its age in seconds is between these.
 MIN_FRESH_CONTAINER_AGE, MAX_FRESH_CONTAINER_AGE = 10.0, 60.0
 
+#: A worker chooses its numbers. Larger ones could not be written as a quantity, or as a time with a four-digit year.
+MAX_VALUE, MAX_TIMESTAMP = 1 << 63, 1 << 37
+
 _CPU_METRICS = ("node_cpu_usage_seconds", "container_cpu_usage_seconds")
 _MEMORY_METRICS = ("node_memory_working_set_bytes", "container_memory_working_set_bytes")
 
@@ -52,7 +55,7 @@ class ResourceUsage:
 
 def parse_resource_metrics(text: str, now: float) -> ScrapeResult:
     """Parses a kubelet's /metrics/resource. `now` is the default timestamp. Raises ValueError for invalid Prometheus
-    text.
+    text, and for a number that is out of range.
     """
     # Imported here, since it brings a web server with it, which a cluster without nodes need not keep in memory.
     from prometheus_client.parser import text_string_to_metric_families
@@ -69,13 +72,21 @@ def parse_resource_metrics(text: str, now: float) -> ScrapeResult:
             else:
                 continue
             if family.name in _CPU_METRICS:
-                point.cpu = sample.value
-                point.timestamp = float(sample.timestamp) if sample.timestamp is not None else now
+                point.cpu = _in_range(sample.value, MAX_VALUE)
+                timestamp = float(sample.timestamp) if sample.timestamp is not None else now
+                # Without the rounding, a rate could be divided by almost zero.
+                point.timestamp = round(_in_range(timestamp, MAX_TIMESTAMP), 3)
             elif family.name in _MEMORY_METRICS:
-                point.memory = int(sample.value)
+                point.memory = int(_in_range(sample.value, MAX_VALUE))
             elif family.name == "container_start_time_seconds":
                 point.start_time = sample.value
     return result
+
+
+def _in_range(value: float, limit: int) -> float:
+    if not 0 <= value <= limit:  # also NaN
+        raise ValueError("a sample is out of range")
+    return value
 
 
 def compute_usage(previous: MetricsPoint | None, latest: MetricsPoint) -> ResourceUsage | None:
@@ -233,7 +244,7 @@ class KubeletScraper:
                     kubelet.previous = kubelet.last
                     kubelet.last = result
                 kubelet.cached_until = kubelet.scraped_at + min(MAX_CACHE_SECONDS, max(window, INITIAL_SCRAPE_INTERVAL))
-            except (ScrapeError, ValueError) as error:
+            except (ScrapeError, ValueError, OverflowError) as error:  # the parser divides integers of any size
                 log.info("failed to scrape node %s: %s", name, error)
                 kubelet.last = None
                 kubelet.cached_until = self._clock.monotonic() + MAX_CACHE_SECONDS

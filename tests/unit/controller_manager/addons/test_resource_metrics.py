@@ -90,6 +90,23 @@ def test_parses_kubelet_metrics() -> None:
 
 
 @pytest.mark.parametrize(
+    "line",
+    [
+        "node_memory_working_set_bytes +Inf",
+        "node_cpu_usage_seconds_total NaN",
+        "node_cpu_usage_seconds_total -1e300",
+        'container_cpu_usage_seconds_total{pod="web"} 1e300',
+        "node_cpu_usage_seconds_total 1 1e18",
+    ],
+)
+def test_a_number_that_would_break_the_list_of_all_nodes_fails_the_scrape(line: str) -> None:
+    name = line.replace("{", " ").split()[0]
+    kind = "counter" if name.endswith("_total") else "gauge"
+    with pytest.raises(ValueError, match="out of range"):
+        parse_resource_metrics(f"# TYPE {name} {kind}\n{line}\n", START)
+
+
+@pytest.mark.parametrize(
     ("before", "now", "cores"),
     [
         (MetricsPoint(10.0, 1.0, 1), MetricsPoint(20.0, 6.0, 1), 0.5),

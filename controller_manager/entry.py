@@ -15,7 +15,7 @@ _ROLE_PREFIX = "system:controller:"
 #: Account in kube-system -> (verb, group, resources).
 EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
     # These three read live objects from the apiserver before they write.
-    "certificate-controller": (("get", "", "nodes"),),
+    "certificate-controller": (("get", "", "nodes"), ("list", "storage.skiff.dev", "backupmanifests")),
     "node-controller": (("get", "coordination.k8s.io", "leases"),),
     "resourcequota-controller": (("get", "", "resourcequotas"),),
     "load-balancer-controller": (("create", "", "events"), ("patch", "", "services/status nodes/status events")),

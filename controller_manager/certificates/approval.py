@@ -8,11 +8,15 @@ users of a node's proxy and DNS server.
 import logging
 from ipaddress import ip_address
 
+import msgspec
+
 from apimachinery import Obj, timestamps
+from apimachinery.errors import tolerate
 from apimachinery.names import dns1123_subdomain
+from contracts.backup_manifests import MANIFESTS, ManifestNode
 from contracts.bootstrap_tokens import node_group
 from controller_manager.certificates import subjects
-from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, Service
+from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, ObjectList, Service
 from kubeclient.certificate_request import WAIT_SECONDS
 from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import InformerFactory
@@ -44,7 +48,21 @@ NODE_EXISTS_MESSAGE = (
     "node {name} already exists; choose another name, or run `skiff token create --node-name {name}` on a "
     "control-plane node for a token that may replace it"
 )
+HAS_BACKUPS_MESSAGE = (
+    "an earlier worker {name} has backups, which a node of that name can read; choose another name, or run "
+    "`skiff token create --node-name {name}` on a control-plane node for a token that may take its place"
+)
 DECISION_CONDITIONS = ("Approved", "Denied")
+
+
+class _BackupSpec(msgspec.Struct, frozen=True):
+    nodes: tuple[ManifestNode, ...] = ()
+
+
+class _BackupManifest(msgspec.Struct, frozen=True):
+    """A BackupManifest without its volumes, which can take a megabyte."""
+
+    spec: _BackupSpec = _BackupSpec()
 
 
 def approval_subresources(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
@@ -83,6 +101,10 @@ async def add_condition(client: RestClient, meta: Meta, subresource: str, fields
     await client.replace(f"{path}/{subresource}", current)
 
 
+def _denial(reason: str, message: str) -> dict[str, str]:
+    return {"type": "Denied", "reason": reason, "message": message}
+
+
 class ApprovalController(ImperativeController):
     """Approves node CSRs after a SubjectAccessReview."""
 
@@ -119,14 +141,13 @@ class ApprovalController(ImperativeController):
             if subresource in RENEWAL_SUBRESOURCES and self._nodes.get(name) is None:
                 return RECHECK_SECONDS  # credentials are renewed only while the Node exists
             condition = {"type": "Approved", "reason": "AutoApproved", "message": message}
-            if (
-                subresource in BOOTSTRAP_SUBRESOURCES
-                and self._node_name_in_use(name)
-                and node_group(name) not in csr.spec.groups
-            ):
-                if subresource == "nodeclient":
-                    return RECHECK_SECONDS  # wait for the Node's deletion or manual approval
-                condition = {"type": "Denied", "reason": "NodeExists", "message": NODE_EXISTS_MESSAGE.format(name=name)}
+            if subresource in BOOTSTRAP_SUBRESOURCES and node_group(name) not in csr.spec.groups:
+                if self._node_name_in_use(name):
+                    if subresource == "nodeclient":
+                        return RECHECK_SECONDS  # wait for the Node's deletion or manual approval
+                    condition = _denial("NodeExists", NODE_EXISTS_MESSAGE.format(name=name))
+                elif await self._has_worker_backups(name):
+                    condition = _denial("NodeHasBackups", HAS_BACKUPS_MESSAGE.format(name=name))
             await add_condition(self._client, csr.metadata, "approval", condition, now)
             return None
         return None
@@ -135,6 +156,15 @@ class ApprovalController(ImperativeController):
         """Returns whether a node has this name. Control-plane nodes without pods have no Node, only a version."""
         settings = self._settings.get(f"kube-system/{SETTINGS_CONFIG_MAP}")
         return self._nodes.get(name) is not None or (settings is not None and f"version.{name}" in settings.data)
+
+    async def _has_worker_backups(self, name: str) -> bool:
+        """Returns whether a backup has data in the repository of this worker, to which the name alone gives access."""
+        with tolerate(404):  # without the CRD, there are no such backups
+            listed = msgspec.json.decode(await self._client.get_bytes(MANIFESTS), type=ObjectList[_BackupManifest])
+            for backup in listed.items or ():
+                if any(node.repository == name and node.snapshot for node in backup.spec.nodes):
+                    return True
+        return False
 
     async def _is_authorized(self, csr: CertificateSigningRequest, subresource: str) -> bool:
         """Returns whether a SubjectAccessReview allows auto-approval of this kind of certificate for the requester."""

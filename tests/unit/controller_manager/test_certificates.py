@@ -17,6 +17,7 @@ from cryptography.x509.oid import NameOID
 
 from apimachinery.errors import StatusError
 from component_base.pki import CertificateAuthority, subject_name
+from contracts.backup_manifests import MANIFESTS
 from controller_manager import catalog, options
 from controller_manager.certificates import approval
 from controller_manager.certificates.approval import ApprovalController, ServingSanValidator, approval_subresources
@@ -82,8 +83,13 @@ def put_config_map(caches: Caches, name: str, data: dict[str, str]) -> None:
     caches.informers.informer_for(SYSTEM_MAPS, ConfigMap, name).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
 
 
-def submit(caches: Caches, found: Any, allowed: bool = True, **sender: Any) -> tuple[RestClient, list[Any]]:
-    """Puts a request into the cache. Returns a client whose reviews say `allowed`, and the statuses written."""
+def submit(
+    caches: Caches, found: Any, allowed: bool = True, backups: httpx.Response | None = None, **sender: Any
+) -> tuple[RestClient, list[Any]]:
+    """Puts a request into the cache. Returns a client whose reviews say `allowed`, and the statuses written.
+
+    `backups` is the response to a list of BackupManifests. By default, their CRD is missing.
+    """
     found, written = msgspec.structs.replace(found, spec=msgspec.structs.replace(found.spec, **sender)), []
     requests = caches.informers.informer_for(approval.COLLECTION, CertificateSigningRequest)
     requests.apply(WatchEvent("ADDED", msgspec.json.encode(found)))
@@ -93,6 +99,8 @@ def submit(caches: Caches, found: Any, allowed: bool = True, **sender: Any) -> t
             spec = json.loads(sent.content)["spec"]
             assert (spec["uid"], spec["extra"]) == (found.spec.uid, found.spec.extra)
             return httpx.Response(201, json={"status": {"allowed": allowed}})
+        if sent.url.path == MANIFESTS:
+            return backups or httpx.Response(404)
         if sent.method != "GET":
             written.append(json.loads(sent.content)["status"])
         return httpx.Response(200, json={"metadata": {}})
@@ -127,6 +135,39 @@ async def test_tokens_are_for_new_nodes_and_renewals_for_existing_ones(
     client, written = submit(caches, csr(body, signer, CLIENT, username), groups=groups, uid="7", extra={"a": ["b"]})
     await ApprovalController(caches.informers, client).sync("c", 0.0)
     assert any(status["conditions"][0]["type"] == "Approved" for status in written) is approved
+
+
+@pytest.mark.parametrize("is_agent", [False, True])
+@pytest.mark.parametrize(
+    ("part", "token_for", "decision"),
+    [
+        ({"name": "n1", "worker": True, "snapshot": "aa"}, "n2", "Denied"),
+        ({"name": "n1", "worker": True, "snapshot": "aa"}, "n1", "Approved"),
+        ({"name": "n2", "worker": True, "snapshot": "aa"}, "n2", "Approved"),
+        ({"name": "n1", "worker": True, "missing": "it does not respond"}, "n2", "Approved"),
+        ({"name": "n1", "snapshot": "aa"}, "n2", "Approved"),  # no worker can read the main repository
+    ],
+)
+async def test_the_name_of_a_removed_worker_with_backups_needs_its_own_token(
+    is_agent: bool, part: dict[str, Any], token_for: str, decision: str
+) -> None:
+    caches = Caches()
+    body, signer = (AGENT, approval.CLIENT_SIGNER) if is_agent else (NODE, approval.KUBELET_CLIENT_SIGNER)
+    backups = httpx.Response(200, json={"items": [{"spec": {}}, {"spec": {"nodes": [{"name": "a"}, part]}}]})
+    groups = [f"system:bootstrappers:skiff:node:{token_for}"]
+    client, written = submit(caches, csr(body, signer, CLIENT, "system:bootstrap:abc"), backups=backups, groups=groups)
+    await ApprovalController(caches.informers, client).sync("c", 0.0)
+    [condition] = written[0]["conditions"]
+    assert condition["type"] == decision
+    assert ("skiff token create --node-name n1" in condition["message"]) is (decision == "Denied")
+
+
+async def test_no_node_joins_while_it_is_unknown_whether_its_name_has_backups() -> None:
+    caches = Caches()
+    client, written = submit(caches, node_csr(""), backups=httpx.Response(403))
+    with pytest.raises(StatusError):  # so the runner tries again
+        await ApprovalController(caches.informers, client).sync("c", 0.0)
+    assert written == []
 
 
 @pytest.mark.parametrize("groups", [[], ["skiff:generation:4"], ["skiff:generation:5"]])

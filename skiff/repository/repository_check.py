@@ -41,6 +41,8 @@ class CheckState(msgspec.Struct, kw_only=True):
     mounts: frozenset[str] = frozenset()
     #: Whether this node has ever seen that directory. Not every control-plane node needs to.
     is_used: bool = False
+    #: By how many steps timeouts have lowered what a prune may copy; see `worker_prune`.
+    slow_prunes: int = 0
 
     def plan(self, size: int, interval: float, now: float) -> None:
         """Begins a new cycle if one is due. `size` is in bytes, and `interval` is 0 for manual backups."""

@@ -2,7 +2,7 @@
 
 import dataclasses
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -16,12 +16,12 @@ from contracts.volume_records import Branch
 from kinds.parts import ages
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
-from skiff.repository import catalog, readers, records, repository_check, retention
+from skiff.repository import catalog, readers, records, repository_check, retention, worker_prune
 from skiff.repository.catalog import NodeBackup
 from skiff.repository.readers import Reader
 from skiff.repository.records import Record, RepositoryState
 from skiff.repository.repository import Repository, cluster_id_of, prune_lock
-from skiff.repository.restic import QUARANTINE
+from skiff.repository.restic import QUARANTINE, ResticTimeoutError
 from skiff.repository.restic_output import Damage
 from skiff.repository.retention import AppliedRetention, RetentionPolicy
 
@@ -61,7 +61,7 @@ class RepositoryWriter:
         self.repository = repository
         self.cluster_id = cluster_id_of(layout)
         self.problems: list[str] = []
-        #: About the retention.
+        #: About the retention, and about data that were not removed.
         self.warnings: list[str] = []
         #: What an earlier backup has reported as a problem, and is still so.
         self.known_losses: list[str] = []
@@ -238,7 +238,8 @@ class RepositoryWriter:
                 last = self.repository.catalog.last(self.cluster_id).sequence
                 self._remove([manifest for manifest in doomed if manifest.sequence != last], None, current)
                 self._write(record, removed)
-            return self._remove(doomed, None, current) if doomed else []
+            errors = self._remove(doomed, None, current) if doomed else []
+        return [*errors, *self.warnings]
 
     def confirm_retention(self, name: str, policy: RetentionPolicy, circumstances: Circumstances) -> None:
         """Records that a schedule's next backup applies this retention without a delay."""
@@ -311,8 +312,11 @@ class RepositoryWriter:
         if worker in self._unchecked or not present:
             return lost | before
         if worker in self.repaired or state.has_missing_data or before - lost:
+            if worker:  # this runs with the Lease, and the worker may have forged its trees
+                restic.deadline = self._clock.monotonic() + worker_prune.MAX_SECONDS
             lost |= repository_check.incomplete(restic, [item for item in parts.items() if item[0] not in lost])
-            state.has_missing_data = restic.check(lock=False).has_missing_data
+            with suppress(ResticTimeoutError):  # the next `prepare` finds out, and has more time
+                state.has_missing_data = restic.check(lock=False).has_missing_data
             repository_check.save(self._layout, restic.access, state)
         return lost
 
@@ -374,6 +378,8 @@ class RepositoryWriter:
                 unused -= _resolve(listing, records.shared_snapshots(listing, unused))
                 obsolete = [] if worker else self._obsolete_records(identifiers)
                 self._forget(worker, [*obsolete, *sorted(unused)], may_prune)
+            except worker_prune.SlowPruneError as error:
+                self.warnings.append(str(error))
             except (CommandError, OSError) as error:
                 errors.append(str(error))
                 if not worker:  # the manifests may still exist
@@ -405,8 +411,11 @@ class RepositoryWriter:
             restic = self.repository.restic(worker)
             has_missing_data = repository_check.load(self._layout, restic.access).has_missing_data
             self._listings.pop(worker, None)
-            restic.forget(snapshots, prune=may_prune and not has_missing_data)  # which restic refuses
-            if not worker:
+            prune = may_prune and not has_missing_data  # which restic refuses
+            if worker:
+                worker_prune.forget(self._layout, restic, worker, snapshots, prune, self._clock)
+            else:
+                restic.forget(snapshots, prune=prune)
                 self.repository.snapshots()
 
 

@@ -1,6 +1,7 @@
 """Runs restic, version 0.14 or later, which encrypts, deduplicates and transfers the backups in a repository."""
 
 import hashlib
+import math
 import os
 import re
 import subprocess
@@ -18,6 +19,7 @@ import msgspec
 import orjson
 
 from component_base import xattrs
+from component_base.clock import SystemClock
 from component_base.durability import make_directories, write_private
 from component_base.logs import escape_control_chars
 from component_base.safe_paths import remove_tree
@@ -85,7 +87,7 @@ class ResticError(CommandError):
         return _WRONG_PASSWORD in str(self)
 
 
-class _TimeoutError(ResticError):
+class ResticTimeoutError(ResticError):
     """restic was killed, since it took too long."""
 
 
@@ -206,8 +208,8 @@ class Restic:
         self.cache = cache.resolve() if cache else None
         self.lock_owner = LockOwner(self.cache)
         self.disks = disks
-        #: For each command.
-        self.max_seconds = MAX_SECONDS
+        #: The time limit for each command, and the monotonic time by which all must have ended.
+        self.max_seconds, self.deadline = MAX_SECONDS, math.inf
         self._cache_allowance = CacheAllowance(disks, self.cache, report) if disks and self.cache else None
         self.is_untrusted = not is_own and bool(worker_passwords.worker_name_from_password(access.password))
         self._directory = access.directory()
@@ -244,7 +246,7 @@ class Restic:
         run = partial(self._run, "snapshots", "--json", "--no-lock", abort_on=_CANNOT_OPEN)
         try:
             return run(timeout=CONNECT_SECONDS)
-        except _TimeoutError:
+        except ResticTimeoutError:
             is_given_up = self._cache_allowance and self._cache_allowance.is_exceeded
             if self.cache and not is_given_up:  # the next attempt continues
                 raise
@@ -392,12 +394,14 @@ class Restic:
             paths.update(map(orjson.loads, re.findall(rb'"path":("/(?:[^"\\]|\\.)*")', output)))
         return sorted(paths)
 
-    def forget(self, snapshots: Sequence[str], prune: bool = True) -> None:
+    def forget(self, snapshots: Sequence[str], prune: bool = True, max_repack_bytes: float = math.inf) -> None:
         """Removes snapshots, and with `prune` the data that no other snapshot uses."""
         for start in range(0, len(snapshots), MAX_IDS):
             flags = ["--prune"] if prune and start + MAX_IDS >= len(snapshots) else []
             if flags and self.disks and self._directory:  # it copies what is still used before it deletes anything
-                flags.append(f"--max-repack-size={self.disks.repack_bytes(self._directory)}")
+                max_repack_bytes = min(max_repack_bytes, self.disks.repack_bytes(self._directory))
+            if flags and max_repack_bytes < math.inf:
+                flags.append(f"--max-repack-size={max_repack_bytes}")
             batch = snapshots[start : start + MAX_IDS]
             result = self._run("forget", *flags, *batch, tolerate=_NOT_REMOVED, abort_on=DENIED)
             if result.returncode or re.search(_NOT_REMOVED, _errors(result)):  # some versions succeed anyway
@@ -504,8 +508,8 @@ class Restic:
 
         A failure whose message matches the pattern `tolerate` is returned. One that matches `abort_on` ends restic.
         """
-        timeout = min(timeout, self.max_seconds)
         for attempt in range(LOCK_ATTEMPTS):
+            timeout = min(timeout, self.max_seconds, self.deadline - SystemClock().monotonic())
             with nullcontext() if "--no-lock" in arguments else self.lock_owner.use_hostname(shared=True):
                 result = self._run_once(arguments, data, timeout, abort_on, stdout, stdin)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
@@ -576,7 +580,7 @@ class Restic:
         except subprocess.TimeoutExpired as expired:
             hint = restic_output.last_lines((expired.stderr or b"").decode(errors="replace"))
             hint = hint.replace(self.access.location, str(self.access)) or "check the URL and the network"
-            raise _TimeoutError(f"{title} timed out; {hint}") from None
+            raise ResticTimeoutError(f"{title} timed out; {hint}") from None
 
     def _check_space(self, written: Sequence[Path]) -> None:
         if self._reserve:

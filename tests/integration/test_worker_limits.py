@@ -20,6 +20,7 @@ import pytest
 from msgspec.structs import replace
 
 from component_base.async_subprocesses import start_subprocess
+from component_base.clock import SystemClock
 from component_base.file_locks import file_lock
 from component_base.tasks import wait_for_first
 from skiff.backup import rehearsal
@@ -30,7 +31,7 @@ from skiff.node.config.settings import Layout
 from skiff.node.sandbox import volume_access
 from skiff.operations.agent_client import AgentError
 from skiff.operations.protocol import Data, Message, StorageRequest
-from skiff.repository import worker_passwords
+from skiff.repository import worker_passwords, worker_prune
 from skiff.repository.catalog import IMAGES, NodeBackup, VolumeBackup
 from skiff.repository.relay import relay_server
 from skiff.repository.relay.gateway import Gateway, open_gateway
@@ -234,6 +235,28 @@ def test_a_prune_copies_no_more_than_the_disk_can_spare(site: Site) -> None:
     packs = set(Path(restic.access.location).glob("data/*/*"))
     restic.forget([first])
     assert sum(path.stat().st_size for path in set(Path(restic.access.location).glob("data/*/*")) - packs) < 5 * MIB
+    restic.read_all(second)
+
+
+def test_a_prune_is_stopped_at_its_deadline_and_a_later_one_finishes(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def prune(snapshot: str) -> None:
+        worker_prune.forget(site.layout, site.repository.restic("w"), "w", [snapshot], True, SystemClock())
+
+    def start_slowly(command: list[str], *arguments: Any, **options: Any) -> Any:
+        return start(["sleep", "600"] if "--prune" in command else command, *arguments, **options)
+
+    restic, start = site.repository.restic("w"), volume_access.start
+    first, _ = restic.backup(site.source(10 * MIB), ["pvc-1"], "w", [])
+    second, _ = restic.backup(site.source(100), ["pvc-1"], "w", [])
+    with monkeypatch.context() as patch:
+        patch.setattr(worker_prune, "MAX_SECONDS", 6.0)
+        patch.setattr(volume_access, "start", start_slowly)
+        with pytest.raises(worker_prune.SlowPruneError, match="of node w was stopped"):
+            prune(first)
+    prune(first)
+    assert sum(path.stat().st_size for path in Path(restic.access.location).glob("data/*/*")) < MIB
     restic.read_all(second)
 
 

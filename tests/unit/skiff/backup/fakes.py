@@ -115,7 +115,7 @@ class FakeRestic:
                     member.type, member.size = (tarfile.DIRTYPE, 0) if data is None else (tarfile.REGTYPE, len(data))
                     archive.addfile(member, io.BytesIO(data or b""))
 
-    def forget(self, snapshots: Sequence[str], prune: bool = True) -> None:
+    def forget(self, snapshots: Sequence[str], prune: bool = True, max_repack_bytes: float = 0) -> None:
         self.listing = [snapshot for snapshot in self.listing if snapshot["id"] not in snapshots]
 
     def is_complete(self, snapshots: Sequence[str]) -> bool:

@@ -74,7 +74,7 @@ class MemoryRestic:
         """Their order says nothing about their age."""
         return [self._snapshots[identifier] for identifier in sorted(self._snapshots)]
 
-    def forget(self, snapshots: Sequence[str], prune: bool = True) -> None:
+    def forget(self, snapshots: Sequence[str], prune: bool = True, max_repack_bytes: float = 0) -> None:
         for identifier in snapshots:
             del self._snapshots[identifier]
 

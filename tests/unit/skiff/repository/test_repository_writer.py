@@ -1,6 +1,7 @@
 """What the control plane removes from a repository, and what it spares: with the node a and the workers v and w."""
 
 import itertools
+import math
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -12,15 +13,16 @@ from msgspec.structs import replace
 from contracts.backup_manifests import UNCHECKED, Manifest, ManifestNode
 from contracts.storage_operations import ScheduleSpec
 from skiff.errors import CommandError
-from skiff.repository import backup_deletion, repository_check
+from skiff.repository import backup_deletion, repository_check, worker_prune
 from skiff.repository.catalog import RUN_TAG, NodeBackup, VolumeBackup
 from skiff.repository.readers import Reader
 from skiff.repository.records import Record
 from skiff.repository.repository import Backups, Repository
 from skiff.repository.repository_writer import Circumstances, RepositoryWriter
-from skiff.repository.restic import ResticError
+from skiff.repository.restic import ResticError, ResticTimeoutError
 from skiff.repository.restic_output import Damage
 from skiff.repository.retention import RetentionPolicy
+from tests.support.manual_clock import ManualClock
 from tests.unit.skiff.backup.fakes import FakeNode, manifest, saved_volume
 
 NODES = "avw"
@@ -148,6 +150,51 @@ def test_the_data_stay_while_their_manifest_cannot_be_removed(storage: Storage, 
     assert [warning.partition(".")[0] for warning in storage.writer.warnings] == ["expired backups stay: 403"]
 
 
+def test_a_workers_prune_copies_less_until_it_ends_in_time(storage: Storage, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The storage of w can copy 2 GiB in the time that a prune has."""
+    restic, limits = storage.of["w"], list[float]()
+    forget, restic.remove_stale_locks = restic.forget, Mock()
+
+    def forget_slowly(snapshots: Sequence[str], prune: bool, max_repack_bytes: float) -> None:
+        forget(snapshots)
+        limits.append(max_repack_bytes)
+        seconds = worker_prune.MAX_SECONDS * max_repack_bytes / (2 << 30)
+        clock.advance(min(seconds, worker_prune.MAX_SECONDS))
+        if clock.monotonic() >= restic.deadline:
+            raise ResticTimeoutError("restic forget timed out")
+
+    monkeypatch.setattr(storage.cluster, "clock", clock := ManualClock())
+    restic.forget = forget_slowly
+    storage.commit()
+    [warning] = storage.writer.warnings
+    assert warning.startswith("the prune of the repository of node w was stopped after 15 min")
+    assert (storage.snapshots(), restic.remove_stale_locks.call_count) == ("a2 v2 w2", 1)
+    assert storage.delete(storage.commit(keep=0)) == [warning]
+    storage.commit(), storage.commit()
+    assert (limits, storage.writer.warnings) == ([math.inf, 4 << 30, 1 << 30, 1 << 30], [])
+
+    restic.forget = Mock(wraps=forget)  # the storage has become fast
+    storage.commit(), storage.commit(), storage.commit()
+    assert [call.kwargs["max_repack_bytes"] for call in restic.forget.call_args_list] == [1 << 30, 4 << 30, math.inf]
+
+
+def test_the_search_for_a_workers_damaged_parts_has_a_deadline(storage: Storage) -> None:
+    def check(share: str = "", lock: bool = True) -> Damage:
+        if deadlines:  # the search has begun
+            raise ResticTimeoutError("restic check timed out")
+        return Damage(has_missing_data=True)
+
+    def is_complete(snapshots: Sequence[str]) -> bool:
+        deadlines.append(restic.deadline - storage.cluster.clock.monotonic())
+        return True
+
+    restic, deadlines = storage.of["v"], list[float]()
+    restic.check, restic.is_complete, restic.rebuild_index, restic.deadline = check, is_complete, Mock(), math.inf
+    storage.commit()
+    assert 0 < deadlines[0] <= worker_prune.MAX_SECONDS
+    assert storage.snapshots() == "a2 v2 w2", "a check that is too slow does not keep damaged backups for ever"
+
+
 def test_a_repeated_backup_displaces_none(storage: Storage) -> None:
     second = storage.commit(keep=2)
     storage.commit(storage.draft(schedule="other"), keep=2)
@@ -193,7 +240,7 @@ def test_a_part_is_damaged_until_its_data_are_uploaded_again(storage: Storage) -
     restic.forget = Mock(wraps=restic.forget)
     storage.commit(keep=0), storage.commit()
     assert storage.damage() == ["v", ""]
-    restic.forget.assert_called_once_with(["v1", "v1-volume"], prune=False)
+    restic.forget.assert_called_once_with(["v1", "v1-volume"], prune=False, max_repack_bytes=math.inf)
     restic.check.side_effect = ResticError("I/O error")
     lacking.clear()
     storage.commit(keep=0)

@@ -220,6 +220,7 @@ async def _await_components(context: StartContext) -> None:
 def _record_protections(context: StartContext) -> None:
     # The supervisor may run `skiff up` in the middle of an upgrade, which must remain free to roll back.
     if node_versions.running_version(context.layout):
+        launch.switch_unit(context.layout)  # a version that lacks them would not start at boot
         protections.record(context.layout)
 
 

@@ -4,7 +4,7 @@
 # Nothing of this machine is changed. Tried on machines with cgroup v1 only.
 #   ONLY     some of the scenarios at the end of this file
 #   CGROUP   v1 or v2, the hierarchy that systemd gets
-#   EARLIER  for the scenarios `upgrade` and `repair`: an earlier version, as earlier-version.sh sets it up
+#   EARLIER  for `upgrade`, `repair` and `switch`: an earlier version, as earlier-version.sh sets it up
 #   SKIFF    the command to test, if not this clone's
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -313,7 +313,33 @@ scenario_repair() {
   shut_down "start preStop SIGTERM"
 }
 
-for scenario in ${ONLY:-install up uninstall join killed_shims ${earlier:+upgrade repair}}; do
+expect_this_version() {
+  local supervisor
+  supervisor=$(inside ps -ww -o args= -p "$(inside systemctl show --value -p MainPID skiff)")
+  [[ $supervisor == *skiff.cluster.supervisor* && $supervisor != "$earlier"/* ]] || fail "the unit runs $supervisor"
+  say "the unit runs this version"
+}
+
+# `skiff up` of this version instead of `skiff upgrade`: on a running node, and then on a stopped one.
+scenario_switch() {
+  local unit=/etc/systemd/system/skiff.service
+  login "$earlier/.venv/bin/skiff" up --no-kubeconfig
+  login "$earlier/.venv/bin/skiff" install
+  inside cp $unit /srv/earlier.service
+  login "$skiff" up --no-kubeconfig --load-balancer-ports=services # a protection that the earlier version lacks
+  power_off
+  boot
+  within 180 "systemd has started the cluster" is active
+  expect_this_version
+
+  inside sh -c "cp /srv/earlier.service $unit && systemctl daemon-reload"
+  [[ $(status) == *"would start another version"* ]] || fail "skiff status names the unit"
+  login "$skiff" down
+  login "$skiff" up --no-kubeconfig
+  expect_this_version
+}
+
+for scenario in ${ONLY:-install up uninstall join killed_shims ${earlier:+upgrade repair switch}}; do
   say "scenario $scenario, with cgroup $cgroup"
   control_plane=/var/lib/skiff
   [[ $cgroup == v1 ]] || drop_container_limits

@@ -1,6 +1,7 @@
 """Reboots this host through systemd, which stops the node gracefully."""
 
 import os
+import sys
 
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
@@ -17,6 +18,8 @@ def check_starts_at_boot(layout: Layout) -> None:
         systemd.call(str(systemd.unit_python()), "-P", "-c", "import skiff, msgspec")
     except CommandError as error:
         raise CommandError(f"the Python of {systemd.UNIT} no longer works; see docs/upgrade.md") from error
+    if systemd.other_installation(layout, sys.executable):
+        raise CommandError(f"{systemd.UNIT} starts another version than the running one; run `skiff upgrade` there")
     storage_checks.check(layout)
     for point in storage_checks.required_mounts(layout):
         unit = systemd.call("systemd-escape", "--path", "--suffix=mount", point)

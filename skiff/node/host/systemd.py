@@ -84,10 +84,18 @@ def unit_python(directory: Path = UNIT_DIRECTORY) -> Path | None:
     return Path(found[1].replace("%%", "%").replace("$$", "$")) if found else None
 
 
+def other_installation(layout: Layout, python: str, directory: Path = UNIT_DIRECTORY) -> Path | None:
+    """Returns the interpreter of this node's unit, if it belongs to another installation than `python`."""
+    started = unit_python(directory) if is_installed(layout, directory) else None
+    if started is None or started.parent == Path(python).parent:
+        return None
+    return started
+
+
 def refresh(layout: Layout, directory: Path = UNIT_DIRECTORY) -> bool:
     """Updates an installed unit for a new template, other disks or a moved installation. Returns whether it changed.
 
-    A unit that runs another existing installation is left to `skiff upgrade`. A disabled unit stays disabled.
+    A unit that runs another existing installation is left to `launch.switch_unit`. A disabled unit stays disabled.
     """
     if not is_installed(layout, directory):
         return False

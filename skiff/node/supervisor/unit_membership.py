@@ -59,10 +59,15 @@ async def repair(layout: Layout, clock: Clock, report: Reporter) -> None:
 
 
 def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
-    """Yields a warning if daemons of this node are outside of its service."""
+    """Yields a warning if daemons of this node are outside of its service, or if that starts another version."""
     supervisor = launch.supervisor_pid(layout)
     if not systemd.manages(supervisor):
         return
+    command = status.command_line(supervisor)
+    if command and not layout.upgrade_marker.exists() and (other := systemd.other_installation(layout, command[0])):
+        detail = f"this node runs {command[0]}, but {systemd.UNIT} would start another version at boot: {other}"
+        hint = "run `skiff upgrade` of the version that you want; pods keep running"
+        yield Finding(SUBJECT, False, detail, hint, fatal=False, reason="ComponentOutdated")
     if misplaced := _daemons_outside(layout, _service_running(supervisor) or transient_unit.name(layout)):
         detail = f"processes of this node are in {', '.join(sorted(set(misplaced.values())))}: {RISK}"
         yield Finding(

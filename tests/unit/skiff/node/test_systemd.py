@@ -9,15 +9,19 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from skiff.errors import CommandError
-from skiff.lifecycle import teardown
+from skiff.lifecycle import startup, teardown
+from skiff.lifecycle.upgrade import NodeUpgrade
 from skiff.node import workflow
 from skiff.node.config.settings import Layout
-from skiff.node.host import systemd
+from skiff.node.host import reboot, systemd
+from skiff.node.membership import node_versions
+from skiff.node.supervisor import launch, status, unit_membership
+from tests.support.quick_clock import QuickClock
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not installed")
@@ -87,3 +91,70 @@ def test_only_a_restart_of_the_unit_leaves_pods_running(
     monkeypatch.setattr(workflow, "run", run := Mock())
     teardown.stop_for_systemd(Layout.of(tmp_path), print)
     assert ("pods" in [phase.name for phase in run.call_args.args[0]]) == stops_pods
+
+
+EARLIER_PYTHON = "/bin/sh"
+
+
+@pytest.fixture
+def earlier_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Layout:
+    """A stopped node whose unit starts another installation. Its supervisors start at once."""
+    layout = Layout.of(tmp_path / "state")
+    layout.run.mkdir(parents=True)
+    (tmp_path / systemd.UNIT).write_text(systemd.render_unit(layout, EARLIER_PYTHON))
+    started = status.ClusterStatus(supervisor_pid=0, started=1, processes=[])
+    monkeypatch.setattr(systemd, "UNIT_DIRECTORY", tmp_path)
+    for function in (systemd.is_installed, systemd.install, systemd.unit_python, systemd.other_installation):
+        monkeypatch.setattr(function, "__defaults__", (tmp_path,))
+    monkeypatch.setattr(systemd, "is_booted", lambda: True)
+    monkeypatch.setattr(systemd, "_systemctl", Mock())
+    monkeypatch.setattr(launch, "start_detached", lambda *_: status.write_json(layout.status, started))
+    return layout
+
+
+def test_a_stopped_node_starts_with_the_version_of_the_command(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    started = []
+    monkeypatch.setattr(systemd, "start", lambda wait: started.append(systemd.unit_python()))
+    launch.start_supervisor(earlier_node)
+    assert started == [Path(sys.executable)]
+
+
+@pytest.mark.parametrize(("is_supervised", "python"), [(False, sys.executable), (True, EARLIER_PYTHON)])
+async def test_the_unit_follows_a_command_that_replaces_the_supervisor(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch, is_supervised: bool, python: str
+) -> None:
+    monkeypatch.setattr(launch, "is_supervised", lambda _: is_supervised)
+    await launch.replace_supervisor(earlier_node, QuickClock())
+    assert systemd.unit_python() == Path(python)
+
+
+async def test_the_unit_keeps_its_version_while_an_upgrade_can_roll_back(earlier_node: Layout) -> None:
+    await NodeUpgrade([], earlier_node, QuickClock(), print).run(AsyncMock())
+    assert systemd.unit_python() == Path(EARLIER_PYTHON)
+
+
+@pytest.mark.parametrize(("version", "python"), [("this", sys.executable), ("", EARLIER_PYTHON)])
+def test_the_unit_starts_the_version_that_has_recorded_its_protections(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch, version: str, python: str
+) -> None:
+    monkeypatch.setattr(node_versions, "running_version", lambda _: version)
+    workflow.run([phase for phase in startup.UP if phase.name == "record-protections"], Mock(layout=earlier_node))
+    assert systemd.unit_python() == Path(python)
+
+
+def test_a_unit_of_another_version_is_a_problem_and_prevents_a_reboot(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(systemd, "manages", lambda _: True)
+    monkeypatch.setattr(systemd, "call", lambda *_: "enabled")
+    monkeypatch.setattr(status, "command_line", lambda _: [sys.executable])
+    monkeypatch.setattr(unit_membership, "_service_running", lambda _: systemd.UNIT)
+    monkeypatch.setattr(unit_membership, "_daemons", lambda _: [])
+    [finding] = unit_membership.check(Mock(), earlier_node, Mock())
+    assert (finding.ok, EARLIER_PYTHON in finding.detail) == (False, True)
+    with pytest.raises(CommandError, match="starts another version"):
+        reboot.check_starts_at_boot(earlier_node)
+    launch.switch_unit(earlier_node)
+    assert not list(unit_membership.check(Mock(), earlier_node, Mock()))

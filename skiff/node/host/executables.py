@@ -42,10 +42,15 @@ def search_path(layout: Layout | None = None) -> str:
 def has_selected(layout: Layout) -> bool:
     """Returns whether a node has its directory of links.
 
-    Another user's does not count: root may be asked to inspect it, and must not run programs from there.
+    Another user's does not count: root may be asked to inspect it, and must not run programs from there. The state
+    directory may have another owner if root has started a node in it, and so already trusts the settings there.
     """
+    return _is_own(layout.programs) and (_is_own(Path(os.path.realpath(layout.state))) or _is_own(layout.host_record))
+
+
+def _is_own(path: Path) -> bool:
     try:
-        return {layout.programs.lstat().st_uid, layout.state.stat().st_uid} == {os.geteuid()}
+        return path.lstat().st_uid == os.geteuid()
     except OSError:
         return False
 

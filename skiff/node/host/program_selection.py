@@ -17,6 +17,7 @@ from component_base import host_programs
 from component_base.durability import rename, write_file
 from component_base.host_programs import REQUIREMENTS, Feature
 from component_base.processes import read_text_or_empty
+from component_base.suggested_commands import shell_command
 from skiff.node.config import component_processes
 from skiff.node.config.component_processes import NFTABLES_PORTMAP, RUNTIME_RECORD
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -61,6 +62,11 @@ def _linked_path(name: str, layout: Layout) -> str | None:
     return None
 
 
+def _ignores_links(layout: Layout) -> bool:
+    """Returns whether the node has its directory of links, but does not trust it. Only root can tell."""
+    return os.geteuid() == 0 and os.path.exists(layout.programs) and not executables.has_selected(layout)
+
+
 class Selector:
     """Probes and selects the programs of one node. It changes nothing, and runs each probe only once."""
 
@@ -87,7 +93,9 @@ class Selector:
 
     def is_pending(self, name: str) -> bool:
         """Returns whether the node runs another copy than the selected one, until its next start."""
-        if not REQUIREMENTS[name].is_bundled or not executables.has_selected(self._layout):
+        if not REQUIREMENTS[name].is_bundled:
+            return False
+        if not executables.has_selected(self._layout) and not _ignores_links(self._layout):
             return False
         choice, linked = self.choose(name), _linked_path(name, self._layout)
         if not _needs_link(choice):
@@ -216,6 +224,9 @@ def apply(node: ClusterSettings, layout: Layout, report: Callable[[str], None]) 
         if REQUIREMENTS[name].is_bundled and _update_link(layout.programs / name, targets.get(name)):
             _report_change(name, choices.get(name), report)
     executables.use_search_path(layout)
+    if targets and _ignores_links(layout):
+        command = shell_command("chown root", layout.state, layout.programs)
+        report(f"warning: the programs selected for {', '.join(targets)} do not run; run `{command}`, then `skiff up`")
     _record_runtime(layout, targets)
     if node.pods and selector.uses_nftables_portmap():
         write_file(layout.programs / NFTABLES_PORTMAP, b"", 0o644)

@@ -19,7 +19,14 @@ from skiff.health import components
 from skiff.node.config import component_processes
 from skiff.node.config.component_processes import NFTABLES_PORTMAP, RUNTIME_RECORD
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import executables, kernel_probes, program_probes, program_selection, requirements
+from skiff.node.host import (
+    created_resources,
+    executables,
+    kernel_probes,
+    program_probes,
+    program_selection,
+    requirements,
+)
 from skiff.node.host.preflight import Finding
 from skiff.node.host.program_choice import Source
 from skiff.node.host.program_probes import State
@@ -232,6 +239,22 @@ def test_root_runs_no_program_from_another_users_state_directory(host: FakeHost)
     assert executables.search_path(host.layout).startswith(str(host.layout.programs))
     os.chown(host.layout.state, 1000, 1000)
     assert str(host.layout.programs) not in executables.search_path(host.layout)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_node_that_root_has_started_in_a_users_directory_runs_its_selected_programs(host: FakeHost) -> None:
+    host.put("host", "restic", "echo restic 0.9.0")
+    host.put("v1", "restic", "echo restic 0.18.0")
+    os.chown(host.layout.state, 1000, 1000)
+    created_resources.add(host.layout, created_resources.NODE, "a")
+    host.apply()
+    assert (host.runs("restic"), host.layout.state.stat().st_uid) == ("v1", 1000)
+    assert not Selector(NODE, host.layout).is_pending("restic")
+
+    os.chown(host.layout.programs, 1000, 1000)
+    assert "do not run; run `chown root" in host.apply()[-1]
+    assert host.runs("restic") == "host"
+    assert Selector(NODE, host.layout).is_pending("restic")
 
 
 def test_the_search_path_has_sbin_and_drops_the_previous_versions_directories(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -61,6 +61,19 @@ def restarts(before: ClusterSettings, after: ClusterSettings, layout: Layout) ->
     return sorted(names)
 
 
+def may_be_down(node: ClusterSettings, restarting: Collection[str], layout: Layout) -> set[str]:
+    """Returns the components that need not be ready before a change, since it may be what repairs them.
+
+    Those are the `restarting` ones, and all that depend on one of them which is down.
+    """
+    unready = {process.name for process in status.processes(layout.status) if process.state != "ready"}
+    exempt = set(restarting)
+    for process in processes(node, layout):  # in start order, so dependencies come first
+        if exempt & unready & set(process.needs):
+            exempt.add(process.name)
+    return exempt
+
+
 def apply(revision: Revision, layout: Layout, report: Reporter) -> None:
     """Changes the node to a verified revision."""
     with workflow.lock(layout, report):

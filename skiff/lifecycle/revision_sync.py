@@ -77,9 +77,9 @@ def _obstacle(node: ClusterSettings, components: list[str], layout: Layout) -> s
     """Returns a reason to try later, which is not the revision's fault."""
     if layout.upgrade_marker.exists() or rotation_record.local_state(layout).unfinished:
         return "an upgrade or a key rotation is unfinished"
-    # One of those that restart may be waiting for exactly this revision.
+    exempt = reconfiguration.may_be_down(node, components, layout)
     for process in status.processes(layout.status):
-        if process.state != "ready" and process.name not in components:
+        if process.state != "ready" and process.name not in exempt:
             return f"{process.name} is not ready"
     return asyncio.run(restart_safety.obstacle(node, components, layout))
 

@@ -122,9 +122,9 @@ class NodeMaintenance:
         versions = set(map(installed_versions.version_of, interpreters))
         return versions.pop() if len(versions) == 1 else ""
 
-    def _obstacle(self, maintenance_type: MaintenanceType, restarts: Collection[str] = ()) -> str:
+    def _obstacle(self, maintenance_type: MaintenanceType, exempt: Collection[str] = ()) -> str:
         layout = self._session.layout
-        if not maintenance_job.is_node_ready(layout, restarts):
+        if not maintenance_job.is_node_ready(layout, exempt):
             return "not all of its components are ready; see `skiff status` there"
         if rotation_record.local_state(layout).unfinished:
             return "it is in the middle of a key rotation; finish that first"
@@ -143,14 +143,14 @@ class NodeMaintenance:
     def report(self, uid: str) -> JobReport:
         layout = self._session.layout
         state, error = self._store.result(uid)
-        restarts: list[str] = []
+        exempt: set[str] = set()
         record = self._store.load(uid)
         if record and record.job.revision and state == JobState.PREPARED:
-            # A component that keeps crashing may be waiting for exactly this revision.
             node = settings.require(layout)
             with suppress(CommandError):  # the job reports it
                 restarts = reconfiguration.restarts(node, revisions.take(node, record.job.revision), layout)
-        return JobReport(state, error, maintenance_job.is_node_ready(layout, restarts))
+                exempt = reconfiguration.may_be_down(node, restarts, layout)
+        return JobReport(state, error, maintenance_job.is_node_ready(layout, exempt))
 
     @rpc("NodeMaintenance.challenge", timeout=CALL_SECONDS)
     def challenge(self) -> _Word:
@@ -186,12 +186,13 @@ class NodeMaintenance:
         except CommandError as error:
             return RevisionPreview(position=position, obstacle=str(error))
         restarts = reconfiguration.restarts(node, desired, layout)
+        exempt = reconfiguration.may_be_down(node, restarts, layout)
         return RevisionPreview(
             position=position,
             changes=tuple(revisions.effective_values(node).differences(revisions.effective_values(desired))),
             restarts=tuple(restarts),
             overrides=tuple(revisions.overrides(desired)),
-            obstacle=self._obstacle(job.type, restarts) or asyncio.run(restart_safety.obstacle(node, restarts, layout)),
+            obstacle=self._obstacle(job.type, exempt) or asyncio.run(restart_safety.obstacle(node, restarts, layout)),
         )
 
     @rpc("NodeMaintenance.prepare", timeout=CALL_SECONDS)

@@ -43,7 +43,8 @@ async def obstacle(node: ClusterSettings, components: Collection[str], layout: L
         return Peer(member.name or host, has_etcd, await accepts_connections(host, node.ports.apiserver))
 
     try:
-        async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
+        # This node's own member may be down because of the very flag that the restart removes.
+        async with etcd_members.client(layout, etcd_members.known_urls(node, layout)) as etcd:
             members = await etcd.members()
     except (RpcError, OSError) as error:
         return f"the members of the datastore are unknown ({error}); see `skiff status`"

@@ -1,6 +1,7 @@
 """A node tries a revision, and returns to its previous settings. The starts of its components are simulated."""
 
 import asyncio
+from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -15,7 +16,7 @@ from skiff.node.config.cluster_values import ClusterValues, Revision
 from skiff.node.config.component_processes import processes
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import restart_safety
-from skiff.node.supervisor import launch, revision_watch
+from skiff.node.supervisor import launch, revision_watch, status
 from skiff.pki import signed_revisions
 from tests.unit.skiff.fake_secrets import FakeSecrets
 from tests.unit.skiff.maintenance.fake_cluster import write_ca
@@ -162,6 +163,32 @@ def test_a_returning_node_tries_again_after_one_power_loss(node: Node, losses: i
     node.loses_power = False
     node.sync()
     assert node.starts[-1] == number
+
+
+@pytest.mark.parametrize(
+    ("flag", "ready", "is_taken"),
+    [
+        ("apiserver.audit-policy-file", ["etcd"], True),
+        ("etcd.snapshot-count", [], True),
+        ("apiserver.audit-policy-file", [], False),
+        ("apiserver.audit-policy-file", ["etcd", "apiserver"], False),
+    ],
+)
+def test_a_node_that_a_flag_keeps_from_starting_takes_the_revision_without_it(
+    node: Node, flag: str, ready: list[str], is_taken: bool
+) -> None:
+    stuck = revisions.take_unattended(BEFORE, Revision(number=2, values=ClusterValues(extra_config={flag: "x"})))
+    settings.save(node.layout.settings, stuck)
+    states = [
+        status.ProcessStatus(name=process.name, state="ready" if process.name in ready else "waiting")
+        for process in processes(stuck, node.layout)
+    ]
+    node.layout.run.mkdir(exist_ok=True)
+    status.write_json(node.layout.status, status.ClusterStatus(supervisor_pid=1, started=0, processes=states))
+    node.publish(replace(FIRST, number=3))
+    with nullcontext() if is_taken else pytest.raises(CommandError, match="is not ready"):
+        node.sync()
+    assert node.starts == [3] * is_taken
 
 
 async def test_control_plane_nodes_catch_up_one_at_a_time() -> None:

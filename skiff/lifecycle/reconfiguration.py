@@ -39,6 +39,10 @@ OTHERS_SECONDS, LEASE_SECONDS = 60.0, 90.0
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 
 
+class NodeStoppedError(CommandError):
+    """The node is stopped, or is stopping. systemd stops it without waiting for the command lock."""
+
+
 def check(node: ClusterSettings, layout: Layout) -> None:
     """Validates settings against this host, as `skiff up` does. Changes nothing."""
     settings.validate(node)
@@ -86,8 +90,7 @@ def apply(revision: Revision, layout: Layout, report: Reporter) -> None:
 def change(desired: ClusterSettings, layout: Layout, report: Reporter) -> None:
     """Changes the node to these settings. The caller holds the command lock."""
     clock = SystemClock()
-    if not launch.supervisor_pid(layout) or launch.is_shutting_down(layout):
-        raise CommandError("this node is not running")
+    _require_running(layout)
     check(desired, layout)
     previous = settings.require(layout)
     affected = restarts(previous, desired, layout)
@@ -98,6 +101,11 @@ def change(desired: ClusterSettings, layout: Layout, report: Reporter) -> None:
             asyncio.run(verify(desired, layout, clock, report))
         if settings.require(layout).revision != desired.revision:
             raise CommandError("another command has changed its settings meanwhile")
+
+
+def _require_running(layout: Layout) -> None:
+    if not launch.supervisor_pid(layout) or launch.is_shutting_down(layout):
+        raise NodeStoppedError("this node is not running")
 
 
 @contextmanager
@@ -157,6 +165,8 @@ def _go_back(layout: Layout, report: Reporter) -> None:
     node = _save_previous(layout)
     try:
         asyncio.run(_switch(node, layout, clock, report))
+    except NodeStoppedError:
+        raise  # the journal stays, since a start that has begun meanwhile may have read the new settings
     except CommandError:
         _end_trial(layout)  # repeating it would not help
         raise
@@ -183,6 +193,7 @@ async def _switch(node: ClusterSettings, layout: Layout, clock: Clock, report: R
     """Saves the settings, and waits until the components that they change are ready again."""
     settings.save(layout.settings, node)
     directories.prepare(node, layout, report)
+    _require_running(layout)  # otherwise it would cut the pods' grace periods short, and start the node again
     await startup.ensure_supervisor(startup.StartContext(node, layout, report, clock=clock))
     try:
         await startup.report_startup_progress(layout, clock, lambda _: None, defaultdict(asyncio.Event), MAX_CRASHES)

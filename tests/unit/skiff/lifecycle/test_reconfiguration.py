@@ -10,11 +10,12 @@ from msgspec.structs import replace
 
 from contracts import maintenance
 from skiff.errors import CommandError
-from skiff.lifecycle import reconfiguration, revision_sync
+from skiff.lifecycle import reconfiguration, revision_sync, startup
 from skiff.node.config import extra_flags, node_state, revisions, settings
 from skiff.node.config.cluster_values import ClusterValues, Revision
 from skiff.node.config.component_processes import processes
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host import directories
 from skiff.node.membership import restart_safety
 from skiff.node.supervisor import launch, revision_watch, status
 from skiff.pki import signed_revisions
@@ -26,6 +27,7 @@ FIRST = Revision(number=1, values=ClusterValues())
 GOOD = Revision(number=2, values=ClusterValues(history=600))
 BROKEN = Revision(number=2, values=ClusterValues(extra_config={"apiserver.bind-address": "192.0.2.99"}))
 BEFORE = revisions.take_unattended(ClusterSettings(node_name="a", node_ip="10.0.0.1", pods=False), FIRST)
+SWITCH = reconfiguration._switch
 
 
 class Node:
@@ -104,6 +106,28 @@ def test_an_interrupted_change_is_undone_but_not_other_changes(node: Node, is_bo
     reconfiguration.undo_abandoned(node.layout, print, restart=not is_boot)
     assert (node.saved, node.starts) == (replace(BEFORE, node_ip="10.0.0.2"), [2] if is_boot else [2, 1])
     assert not revision_watch.has_abandoned_trial(node.layout)
+
+
+@pytest.mark.parametrize("has_exited", [True, False])
+@pytest.mark.parametrize(("stopped_in", "starts"), [("_wait_for_others", 0), ("verify", 1)])
+def test_a_trial_does_not_start_a_node_that_systemd_stops(
+    node: Node, monkeypatch: pytest.MonkeyPatch, stopped_in: str, starts: int, has_exited: bool
+) -> None:
+    async def stop(*_: object) -> None:
+        monkeypatch.setattr(launch, "supervisor_pid", lambda _: 0 if has_exited else 1)
+        monkeypatch.setattr(launch, "is_shutting_down", lambda _: not has_exited)
+        if stopped_in == "verify":
+            raise CommandError("apiserver did not stay ready")
+
+    monkeypatch.setattr(reconfiguration, "_switch", SWITCH)
+    monkeypatch.setattr(reconfiguration, stopped_in, stop)
+    monkeypatch.setattr(directories, "prepare", lambda *_: None)
+    monkeypatch.setattr(startup, "report_startup_progress", AsyncMock())
+    monkeypatch.setattr(startup, "ensure_supervisor", start := AsyncMock())
+    with pytest.raises(CommandError, match="previous settings again, but this node is not running"):
+        reconfiguration.apply(GOOD, node.layout, print)
+    assert (start.await_count, node.saved) == (starts, BEFORE)
+    assert revision_watch.has_abandoned_trial(node.layout), "the next start completes it"
 
 
 def test_a_running_trial_is_left_alone(node: Node) -> None:

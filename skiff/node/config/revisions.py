@@ -127,14 +127,41 @@ def take_unattended(node: ClusterSettings, revision: Revision) -> ClusterSetting
 def after_restore(node: ClusterSettings, incarnation: str, now: float) -> ClusterSettings:
     """Returns a restored node's settings with a revision that supersedes those of the surviving nodes.
 
-    They may have one even if the backup has none. Values whose rollout had not succeeded are dropped.
+    They may have one even if the backup has none. Values whose rollout had not succeeded are dropped, unless it was
+    the first: the earlier values are then unknown. The start is no trial, so a node that is behind keeps its values.
     """
-    final = node.final_revision or Revision(number=0, values=shared_values(node))
-    revision = successor(final.values, (node.revision, final), incarnation)
+    known = node.revision, node.final_revision
+    kept = _last_successful(node)
+    revision = successor(kept.values if kept else shared_values(node), known, incarnation)
     revision = replace(revision, epoch=max(revision.epoch + 1, int(now)))
-    if node.final_revision not in (None, node.revision):
+    if kept not in (None, node.revision):
         node = take(node, revision)
     return replace(node, revision=revision, final_revision=revision)
+
+
+def _last_successful(node: ClusterSettings) -> Revision | None:
+    """Returns the earlier of the node's revision and the last one whose rollout it knows to have succeeded."""
+    if node.final_revision and node.final_revision.supersedes(node.revision):
+        return node.revision
+    return node.final_revision
+
+
+def restore_warnings(node: ClusterSettings) -> list[str]:
+    """Returns a warning if `after_restore` gives all nodes other values than those of the last successful rollout."""
+    final = node.final_revision
+    if final is None and node.revision:
+        return [
+            f"warning: all nodes get revision {node.revision.number} of the cluster's settings, whose rollout is not "
+            "known to have succeeded; check `skiff config view --cluster`"
+        ]
+    if final and final.supersedes(node.revision):
+        values = node.revision.values if node.revision else shared_values(node)
+        if names := values.differences(final.values):
+            return [
+                f"warning: this node had not taken revision {final.number} of the cluster's settings, so all nodes "
+                f"go back in: {', '.join(names)}. To change these again, run {APPLY_COMMAND}"
+            ]
+    return []
 
 
 def is_final(node: ClusterSettings) -> bool:

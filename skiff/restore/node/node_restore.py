@@ -142,9 +142,10 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
     is_new_incarnation = not is_in_place and not config.etcd_servers
     if is_new_incarnation:
         incarnation_id = incarnation.create(config, staged, SystemClock())
-    if not config.etcd_servers:  # the next start publishes it
-        config = revisions.after_restore(config, incarnation_id, SystemClock().now())
     messages = [] if keeps_keys else [_REVOKE_AGAIN]
+    if not config.etcd_servers:  # the next start publishes it
+        messages += revisions.restore_warnings(config)
+        config = revisions.after_restore(config, incarnation_id, SystemClock().now())
     if is_new_incarnation and not is_same_cluster and config.node_external_ip:
         messages.append(
             f"if {config.node_external_ip} leads to this host now, pass it to `skiff up --node-external-ip`"

@@ -131,6 +131,22 @@ def test_a_restore_drops_values_whose_rollout_had_not_succeeded() -> None:
     assert revisions.effective_values(restored) == revisions.received_values(restored) == ClusterValues(history=600)
 
 
+@pytest.mark.parametrize("own", [None, revision(2, history=600)])
+def test_a_restore_does_not_start_a_node_with_a_revision_that_it_had_not_taken(own: Revision | None) -> None:
+    node = replace(NODE, history=600, revision=own, final_revision=revision(3, history=600, extra_config={TTL: "x"}))
+    restored = revisions.after_restore(node, "", now=5)
+    assert revisions.effective_values(restored) == revisions.received_values(restored) == ClusterValues(history=600)
+    [warning] = revisions.restore_warnings(node)
+    assert f"go back in: extra-config {TTL}." in warning
+    assert not revisions.restore_warnings(restored)
+
+
+def test_a_restore_warns_if_it_keeps_the_values_of_an_unfinished_first_rollout() -> None:
+    [warning] = revisions.restore_warnings(revisions.take(NODE, revision(1, history=600)))
+    assert "not known to have succeeded" in warning
+    assert not revisions.restore_warnings(NODE)
+
+
 def test_a_successor_supersedes_all_that_are_known() -> None:
     known = replace(revision(2), epoch=7), None, revision(5)
     successor = revisions.successor(ClusterValues(), known, "")

@@ -29,6 +29,7 @@ NODE_ONLY_FLAGS = frozenset("""
     controller_manager.leader-elect-identity scheduler.leader-elect-identity
     kubelet.hostname-override kubelet.node-ip kubelet.root-dir kubelet.cert-dir kubelet.volumes-dir kubelet.cgroup-root
     kubelet.container-runtime-endpoint cri_shim.root cri_shim.state cri_shim.snapshotter cri_shim.hostname-override
+    csi_driver.node-name csi_driver.kubelet-root csi_driver.volumes-dir csi_driver.pool-file
     kube_proxy.hostname-override kube_proxy.node-ip kube_proxy.node-external-ip
 """.split())  # noqa: SIM905  # fmt: skip
 

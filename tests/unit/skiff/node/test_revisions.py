@@ -153,7 +153,9 @@ def test_a_successor_supersedes_all_that_are_known() -> None:
     assert all(successor.supersedes(other) for other in known)
 
 
-@pytest.mark.parametrize("flag", ["etcd.data-dir", "etcd.force_new_cluster", "kubelet.node-ip", "containerd.root"])
+@pytest.mark.parametrize(
+    "flag", ["etcd.data-dir", "etcd.force_new_cluster", "kubelet.node-ip", "csi_driver.pool-file", "containerd.root"]
+)
 def test_some_flags_cannot_be_the_clusters(flag: str) -> None:
     with pytest.raises(CommandError, match="--extra-config"):
         revisions.check_values(ClusterValues(extra_config={PODS: "5", flag: "x"}))

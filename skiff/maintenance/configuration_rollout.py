@@ -86,6 +86,7 @@ async def read_plan(request: MaintenanceSpec, changes: Mapping[str, Any], cluste
         plan.obstacles += configuration_plan.unconfirmed_changes(node.revision, current, given)
     if current is None:
         plan.obstacles += configuration_plan.open_choices(signed_revisions.node_digests(data, members), given)
+    versions = node_versions.by_node(versions, list(nodes.values()))
     for name in sorted(absent.keys() & versions.keys()):
         if versions[name] != versions.get(cluster.node_name):  # an earlier one would never take the revision
             plan.obstacles.append(f"node {printable(name)} runs another version; upgrade or remove it first")

@@ -169,6 +169,14 @@ async def test_a_control_plane_node_that_is_off_must_have_this_version(
     assert obstacle.startswith("node b runs another version")
 
 
+async def test_so_must_a_worker(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(node_versions, "recorded_versions", AsyncMock(return_value={"a": "2", "b": "2"}))
+    site.switch_off("c")
+    for version, obstacles in (("1", ["node c runs another version; upgrade or remove it first"]), ("2", [])):
+        site.objects[f"{NODES}/c"]["status"]["nodeInfo"] = {"kubeletVersion": f"v1.37.0+skiff.{version}"}
+        assert (await site.plan(history=600)).plan.obstacles == obstacles
+
+
 async def test_a_value_that_every_node_overrides_is_an_obstacle(site: Site) -> None:
     old, new = {"docker.io": "https://old.example"}, {"docker.io": "https://new.example"}
     for name in "abc":

@@ -23,6 +23,7 @@ from skiff.node.config.cluster_values import KEYS, ClusterValues
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import preflight
 from skiff.operations import cluster
+from skiff.operations.agent_connection import printable
 
 
 @click.command()
@@ -58,6 +59,9 @@ def apply(ctx: click.Context, path: Path, state_dir: Path, dry_run: bool, timeou
         raise command.locate_error(error, command.AppliedFile(file, tuple(file.values))) from error
     if keys := [key for key in file.values if scope_of(key) is Scope.NODE]:
         click.echo(f"Not applied, since they belong to one node: {', '.join(keys)}")
+    # A node that has joined does not have all of these, so `check_other_keys` may miss a difference.
+    if keys := [key for key in file.values if scope_of(key) is Scope.AT_ONCE]:
+        click.echo(f"Not applied, since `skiff up` changes them on all nodes at once: {', '.join(keys)}")
     if not rollout.is_needed and not rollout.plan.obstacles:
         click.echo("The cluster has these settings already.")
         return
@@ -67,6 +71,9 @@ def apply(ctx: click.Context, path: Path, state_dir: Path, dry_run: bool, timeou
     if maintenance.review(rollout.plan, dry_run, yes):
         operation = cluster.run(layout, report, partial(submission.submit, rollout.plan, {}))
         maintenance.follow(operation, layout, report)
+        if rollout.absent:
+            names = printable(", ".join(rollout.absent))
+            report(f"not changed yet: {names}; each takes the revision by itself, as `skiff status` there shows")
 
 
 def read_changes(ctx: click.Context, file: ConfigFile, node: ClusterSettings, before: ClusterValues) -> dict[str, Any]:

@@ -36,6 +36,8 @@ class Rollout:
     plan: Plan
     #: False if the revision has the same values, and every node that responds runs with them.
     is_needed: bool
+    #: The nodes that are left to take the revision by themselves.
+    absent: tuple[str, ...]
 
 
 async def read_current(cluster: Cluster) -> Revision | None:
@@ -93,7 +95,8 @@ async def read_plan(request: MaintenanceSpec, changes: Mapping[str, Any], cluste
     plan.obstacles += configuration_plan.overridden_everywhere(before, plan, responses)
     position = (current.epoch, current.number) if current else None
     is_settled = all(not response.changes and response.position == position for response in responses.values())
-    return Rollout(before, revision, plan, is_needed=values != before or not is_settled)
+    is_needed = values != before or not is_settled
+    return Rollout(before, revision, plan, is_needed, absent=tuple(sorted(absent)))
 
 
 async def _preview(cluster: Cluster, name: str, node: Obj | None, job: Job) -> RevisionPreview | str:

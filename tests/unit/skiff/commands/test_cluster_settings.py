@@ -2,6 +2,7 @@
 
 from collections import Counter
 from typing import Any
+from unittest.mock import Mock
 
 import click
 import pytest
@@ -12,8 +13,10 @@ from skiff.commands import cluster_settings, config_apply
 from skiff.commands.config_file import parser, schema
 from skiff.commands.config_file.scopes import Scope, scope_of
 from skiff.errors import CommandError
+from skiff.maintenance.configuration_rollout import Rollout
 from skiff.node.config import revisions, settings
 from skiff.node.config.cluster_values import KEYS, ClusterValues
+from skiff.operations import cluster
 from tests.unit.skiff.commands.test_config_file import Node, node
 
 __all__ = ["node"]
@@ -159,3 +162,17 @@ def test_the_viewed_settings_can_be_applied_and_no_password_is_printed(node: Nod
     text = node.run("config", "view", "--cluster")
     assert ClusterValues(**read(node, text)) == values
     assert "hush" not in text + "".join(config_apply.describe_differences(ClusterValues(), values))
+
+
+def test_apply_names_the_keys_and_nodes_that_it_has_not_changed(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    node.up("")
+    revision = revisions.successor(ClusterValues(history=600), [], "")
+    plan = Mock(lines=[], obstacles=[])
+    rollout = Rollout(ClusterValues(), revision, plan, is_needed=True, absent=("b",))
+    # The running operation, the current revision, the plan, its submission and its end.
+    monkeypatch.setattr(cluster, "run", Mock(side_effect=[None, None, rollout, None, None]))
+    path = node.layout.state / "cluster.yaml"
+    path.write_text("history: 10m\ningress-deny-from: ''")
+    lines = node.run("config", "apply", str(path), "--yes").splitlines()
+    assert any(line.endswith("on all nodes at once: ingress-deny-from") for line in lines)
+    assert "not changed yet: b;" in lines[-1]

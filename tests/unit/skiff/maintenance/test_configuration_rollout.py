@@ -243,6 +243,7 @@ async def test_all_nodes_change_and_none_spreads_its_password(site: Site) -> Non
 async def test_a_node_that_is_off_is_left_to_catch_up(site: Site, is_planned: bool) -> None:
     if is_planned:
         site.switch_off("b")
+        assert (await site.plan(history=600)).absent == ("b",)
     await site.start(history=600)
     site.switch_off("b")
     await site.coordinate()

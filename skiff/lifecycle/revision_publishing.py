@@ -63,7 +63,9 @@ async def _issue(client: RestClient, latest: Revision | None, layout: Layout) ->
     proposal = signed_revisions.verified_proposal(await signed_revisions.read_data(client), layout)
     node = settings.require(layout)
     known = latest, node.revision, proposal.revision if proposal else None
-    revision = revisions.successor(revisions.shared_values(node), known, incarnation.read_id(layout))
+    # An earlier version drops the node's copy, which tells the cluster's mirrors and flags from the node's own.
+    values = revisions.shared_values(replace(node, revision=node.revision or latest))
+    revision = revisions.successor(values, known, incarnation.read_id(layout))
     # Once it is issued, there is no going back from a trial: the node would only catch up again.
     layout.previous_settings.unlink(missing_ok=True)
     # Saved first, so that `exchange` completes this after an interruption.

@@ -116,6 +116,14 @@ async def test_a_second_upgrade_keeps_what_an_earlier_version_has_changed(layout
     assert await signed_revisions.read(api.client, "control-plane", layout) == expected
 
 
+async def test_a_second_upgrade_keeps_the_clusters_flags(layout: Layout, api: FakeSecrets) -> None:
+    values = ClusterValues(extra_config={"kubelet.max-pods": "50"})
+    await signed_revisions.publish(api.client, replace(CURRENT, values=values), layout)
+    settings.save(layout.settings, replace(NODE, extra_config={**values.extra_config, "kubelet.v": "2"}))
+    await revision_publishing.after_start(layout, print)
+    assert await signed_revisions.read(api.client, "control-plane", layout) == Revision(number=3, values=values)
+
+
 async def test_a_node_that_is_behind_does_not_replace_a_newer_revision(layout: Layout, api: FakeSecrets) -> None:
     newer = replace(OLD, number=3)
     await signed_revisions.publish(api.client, newer, layout)

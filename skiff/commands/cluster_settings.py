@@ -68,7 +68,10 @@ def _without_outdated_file(
         if KEYS[field] in existing.replaced_values or not _is_probably_alone(existing, layout):
             requested = replace(requested, **{field: getattr(existing, field)})
     is_unchanged = config.file.digest == existing.config_digest
-    requested, ignored = revisions.ignore_replaced(existing, requested, KEYS.keys() - by_flag, is_unchanged)
+    fields = KEYS.keys() - by_flag
+    if existing.config_digest and not is_unchanged:  # a key that has just been added is not outdated
+        fields -= {field for field, key in KEYS.items() if key in config.keys and key not in existing.config_keys}
+    requested, ignored = revisions.ignore_replaced(existing, requested, fields, is_unchanged)
     if "profile" in ignored and "classic_tokens" not in by_flag and "classic-tokens" not in config.keys:
         requested = replace(requested, classic_tokens=existing.classic_tokens)
     for name in ignored:

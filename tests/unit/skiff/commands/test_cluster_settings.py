@@ -103,6 +103,17 @@ def test_an_edited_file_counts_again(node: Node, monkeypatch: pytest.MonkeyPatch
         assert node.saved.history == 60 * minutes
 
 
+def test_so_does_a_new_key_with_a_value_that_a_revision_has_replaced(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node.up("node-label: {a: b}")
+    for history in (600, 1200):
+        roll_out(node, history=history)
+    set_alone(monkeypatch, True)
+    assert "ignoring" not in node.up("node-label: {a: b}\nhistory: 10m")
+    assert node.saved.history == 600
+
+
 def test_a_node_overrides_a_flag_and_returns_to_the_clusters(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     node.up("")
     roll_out(node, extra_config={PODS: "50", "kubelet.v": "2"})

@@ -147,6 +147,8 @@ def catch_up(layout: Layout, report: Reporter) -> None:
     node = settings.require(layout)
     if node.role == "worker" and (repairs := revisions.local_repairs(node)):  # other nodes have said so at their start
         report(f"warning: this node differs from the cluster in: {', '.join(repairs)}")
+    if overrides := revisions.overrides(node):
+        report(f"this node keeps its own value instead of the cluster's: {', '.join(overrides)}")
 
 
 def _warn(message: str) -> None:

@@ -67,6 +67,8 @@ def evaluate_revision(node: ClusterSettings, latest: Revision | None, failed_id:
         detail = f"this node's revision {own.number} is that of a rollout which has not succeeded"
         hint = f"{APPLY_COMMAND} gives all nodes the same settings"
         yield Finding(SUBJECT, False, detail, hint, fatal=False, reason="ConfigurationDiffers")
+    elif own and (overrides := revisions.overrides(node)):
+        yield Finding(SUBJECT, True, f"revision {own.number}; this node keeps its own {_join(overrides)}")
     elif own:
         yield Finding(SUBJECT, True, f"revision {own.number}")
 

@@ -80,3 +80,10 @@ def test_a_manifest_that_only_some_control_plane_nodes_have_is_a_problem() -> No
     assert details() == ["a lacks both.yaml"]
     add("a", "both.yaml")
     assert not details()
+
+
+def test_an_override_is_named() -> None:
+    latest = Revision(number=2, values=ClusterValues(registry_mirrors={"a.io": "https://new"}))
+    node = revisions.take(replace(PLAIN, registry_mirrors={"a.io": "https://old"}), latest)
+    [finding] = configuration.evaluate_revision(node, latest, "")
+    assert (finding.ok, finding.detail) == (True, "revision 2; this node keeps its own registry-mirror a.io")

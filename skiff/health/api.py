@@ -151,7 +151,8 @@ def lost_node_hint(name: str, is_cut_off: bool = False) -> str:
     """Returns what to do about a node that does not report. `is_cut_off`: the reporting node has lost its address."""
     if is_cut_off:
         return "it may be healthy, but cannot reach the node that reports this; first fix that one's node IP"
-    return f"check its power and network, and run `skiff doctor` there; {how_to_rescue('', name, is_ready=False)}"
+    rescue = how_to_rescue("", name, is_ready=False)
+    return f"check its power and network, and run `skiff doctor` there, or `skiff up` if it was stopped; {rescue}"
 
 
 def evaluate_nodes(nodes: Sequence[Obj], is_cut_off: bool = False) -> Iterator[Finding]:

@@ -83,6 +83,8 @@ async def leave(node: ClusterSettings, layout: Layout) -> str:
         return ""
     if node.etcd_servers:
         return "the external etcd continues without this control-plane node"
+    if not node.etcd_on_lan:  # then it is the only member, so its datastore need not be running
+        return ""
     try:
         if not await etcd_members.leave(node, layout):
             return ""

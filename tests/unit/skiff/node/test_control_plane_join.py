@@ -173,3 +173,12 @@ async def test_half_joined_member_is_removed_by_address(
     monkeypatch.setattr(etcd_members, "client", lambda *_: store)
     assert await etcd_members.remove_lost_member(FIRST, Layout.of(Path("/s")), "10.0.0.3")
     store.remove_member.assert_awaited_once_with(3)
+
+
+@pytest.mark.parametrize("is_exposed", [True, False])
+async def test_a_stopped_node_warns_about_its_member_only_if_there_may_be_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_exposed: bool
+) -> None:
+    monkeypatch.setattr(etcd_members, "leave", AsyncMock(side_effect=OSError("unusable")))
+    node = msgspec.structs.replace(FIRST, etcd_exposed=is_exposed)
+    assert bool(await control_plane_join.leave(node, Layout.of(tmp_path))) == is_exposed

@@ -26,7 +26,7 @@ from skiff.lifecycle.startup import check_requirements
 from skiff.node import workflow
 from skiff.node.addons import api_address
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
-from skiff.node.config import node_state, protections, revisions, settings
+from skiff.node.config import extra_flags, node_state, protections, revisions, settings
 from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout
 from skiff.node.host import (
     cidr_conflicts,
@@ -357,6 +357,15 @@ async def _take_revision(context: JoinContext) -> None:
         raise CommandError(f"cannot read the cluster's settings: {error}; run the command again") from error
 
 
+def _check_flags(context: JoinContext) -> None:
+    """Rejects flags that cannot work on a new node, such as one that names a missing file, before it is a member."""
+    if context.existing is None:
+        try:
+            extra_flags.check_node(context.node, context.layout, is_running=True)
+        except CommandError as error:
+            raise CommandError(f"{error}\nThis host has not joined; fix that, and run the command again") from error
+
+
 async def _remove_old_member(context: JoinContext) -> None:
     """Removes this node's previous etcd member.
 
@@ -468,6 +477,7 @@ WORKER_PHASES = [
     Phase("stop", _stop),
     Phase("certificates", _request_certificates),
     Phase("cluster-settings", _take_revision),
+    Phase("check-flags", _check_flags),
     Phase("mark-joined", _mark_joined),
 ]
 
@@ -476,6 +486,7 @@ CONTROL_PLANE_PHASES = [
     Phase("stop", _stop),
     Phase("keys", _write_keys),
     Phase("cluster-settings", _take_revision),
+    Phase("check-flags", _check_flags),
     Phase("remove-old-member", _remove_old_member),
     Phase("mark-joining", _mark_joining),
     Phase("move-old-data-aside", _move_old_data_aside),

@@ -9,9 +9,10 @@ import base64
 import json
 import os
 import ssl
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import httpx
 import msgspec
@@ -29,6 +30,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.errors import CommandError
 from skiff.lifecycle import join
+from skiff.node import workflow
 from skiff.node.addons import bootstrap_manifests
 from skiff.node.config import component_processes, settings
 from skiff.node.config.ports import ComponentPorts
@@ -346,3 +348,19 @@ async def test_agents_keep_separate_identities_in_a_ca_rotation(
     for planned in certificates.agent_kubeconfigs(worker.node_name):
         path = layout.kubeconfigs / planned.path
         assert certificates.is_kubeconfig_up_to_date(path, planned, SERVER, new_ca.certificate_pem, clock)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_file", [True, False])
+def test_a_new_node_without_the_file_of_a_flag_does_not_become_a_member(tmp_path: Path, has_file: bool) -> None:
+    layout, policy = Layout.of(tmp_path), tmp_path / "policy.yaml"
+    if has_file:
+        policy.write_text("{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
+    context = join.JoinContext(layout, Mock(), SystemClock(), print, existing=None)
+    flags = {"apiserver.audit-policy-file": str(policy), "kubelet.max-pods": "50", "etcd.snapshot-count": "9"}
+    context.node = msgspec.structs.replace(CLUSTER, server=SERVER, profile="hardened", extra_config=flags)
+    certificates.ensure(context.node, layout, context.clock)
+    names = [phase.name for phase in join.CONTROL_PLANE_PHASES]
+    phases = join.CONTROL_PLANE_PHASES[names.index("cluster-settings") + 1 : names.index("remove-old-member")]
+    with nullcontext() if has_file else pytest.raises(CommandError, match=r"policy\.yaml"):
+        workflow.run(phases, context)

@@ -41,6 +41,7 @@ from skiff.node.membership import (
     cluster_identity,
     control_plane_join,
     etcd_members,
+    node_versions,
     pod_network,
     server_wait,
     token_discovery,
@@ -278,6 +279,8 @@ async def _discover(context: JoinContext) -> None:
         context.node = msgspec.structs.replace(context.node, **own)
         requested = msgspec.structs.replace(context.node, **options.overrides)
         context.node = settings.merge(context.node, requested, frozenset(options.overrides))
+    if names := node_versions.with_other_version(cluster_settings):
+        context.report(f"warning: another version of skiff runs on {', '.join(names)}; see docs/upgrade.md")
     context.node = api_address.adopt(context.node, cluster_settings)
     config = KubeConfig(target.server, context.ca, token=target.token)
     behind_nat = False if options.certificate_key else options.behind_nat

@@ -84,6 +84,12 @@ async def recorded_versions(client: RestClient) -> dict[str, str]:
     return {key.removeprefix(PREFIX): value for key, value in data.items() if key.startswith(PREFIX)}
 
 
+def with_other_version(cluster_settings: Mapping[str, str]) -> list[str]:
+    """Returns the control-plane nodes that have recorded another version than this one in the ConfigMap's data."""
+    keys = [key for key, value in cluster_settings.items() if key.startswith(PREFIX) and value != source_hash()]
+    return [escape_control_chars(key.removeprefix(PREFIX)) for key in sorted(keys)]
+
+
 def by_node(control_plane: Mapping[str, str], nodes: Sequence[Obj]) -> dict[str, str]:
     """Adds the source hashes that skiff's kubelets report to the `recorded_versions`. Very old ones report ""."""
     versions = {}

@@ -23,6 +23,7 @@ from cryptography import x509
 from component_base.clock import SystemClock
 from component_base.durability import write_file, write_private
 from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair, spki_hash
+from component_base.source_version import source_hash
 from contracts.cluster_info import signature
 from kubeclient import certificate_files
 from kubeclient.certificate_request import CertificateSubject
@@ -35,7 +36,7 @@ from skiff.node.addons import bootstrap_manifests
 from skiff.node.config import component_processes, settings
 from skiff.node.config.ports import ComponentPorts
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.membership import control_plane_join, token_discovery
+from skiff.node.membership import control_plane_join, node_versions, token_discovery
 from skiff.node.membership.token_discovery import JoinTarget
 from skiff.node.supervisor import launch
 from skiff.pki import certificates, config_maps, worker_certificates
@@ -364,3 +365,8 @@ def test_a_new_node_without_the_file_of_a_flag_does_not_become_a_member(tmp_path
     phases = join.CONTROL_PLANE_PHASES[names.index("cluster-settings") + 1 : names.index("remove-old-member")]
     with nullcontext() if has_file else pytest.raises(CommandError, match=r"policy\.yaml"):
         workflow.run(phases, context)
+
+
+def test_control_plane_nodes_of_another_version_are_named() -> None:
+    data = {"version.a": source_hash(), "version.b": "0123456789ab", "clusterID": "1"}
+    assert node_versions.with_other_version(data) == ["b"]

@@ -165,9 +165,11 @@ def test_an_upgrade_changes_no_setting_and_lists_where_nodes_disagree() -> None:
 def test_control_plane_nodes_without_a_kubelet_follow_one_at_a_time() -> None:
     with lan_hosts(NET, "a", "b", "c") as hosts:
         skiff(hosts[0], "up", "--no-kubeconfig", "--no-pods")
+        apply(hosts[0], "extra-config: {apiserver.event-ttl: 2h}")  # which each new node checks before it joins
         for host in hosts[1:]:
             words = re.findall(r"join --.*", hosts[0].skiff("token", "create", "--control-plane").stdout)[0].split()
             skiff(host, *words, "--no-kubeconfig", "--no-pods")
+            assert "--event-ttl=2h" in running_flags(host, "apiserver")
         assert "a (control plane): has no kubelet" in apply(hosts[1], "extra-config: {etcd.snapshot-count: 9000}")
 
         def have_followed() -> bool:

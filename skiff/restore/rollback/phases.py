@@ -4,7 +4,7 @@ A failure before the state is saved starts the pods again. After that they stay 
 match, until the rollback has been repeated or undone.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import msgspec
@@ -22,7 +22,7 @@ from skiff.repository import repository_lease
 from skiff.repository.repository import Backups
 from skiff.repository.restic import RepositoryAccess
 from skiff.repository.rollback_progress import progress_in
-from skiff.repository.saved_objects import CLAIMS, SavedObject
+from skiff.repository.saved_objects import CLAIMS, VOLUMES, SavedObject
 from skiff.restore.files import host_directories
 from skiff.restore.namespace import namespace_restore, restore_outcome, widened_access
 from skiff.restore.namespace.namespace_copy import start_patch, stop_patch
@@ -257,6 +257,9 @@ class RollbackProcedure:
     async def _revert_objects(self) -> None:
         if self._progress.has_started:
             return
+        # A reverted StatefulSet would create its missing PVCs itself, and those may get empty volumes.
+        if failed := await self._create_missing(lambda obj: obj.resource in (VOLUMES, CLAIMS)):
+            raise CommandError("\n  ".join(failed))
         done: set[str] = set()
         for _ in range(MAX_PASSES):
             steps = [step for step in await self._steps() if step.is_change and step.action != Action.CREATE]
@@ -275,7 +278,8 @@ class RollbackProcedure:
         )
         if changed := await self._changed_again():
             raise CommandError(f"something has changed {changed[0]} again; pause its operator or sync")
-        if failed := await self._create_missing(with_workloads=False):
+        # Workloads and custom resources come last: the former may bring pods, and the latter need webhooks.
+        if failed := await self._create_missing(lambda obj: obj.resource == "services" or not obj.needs_restrictions):
             raise CommandError("\n  ".join(failed))
         await self._check_guard()
         await self._quota.suspend(self._progress.jobs - done, False)
@@ -288,8 +292,8 @@ class RollbackProcedure:
             str(s.subject) for s in self._applied if object_plan.is_undone(s, await self._cluster.find(s.subject.path))
         ]
 
-    async def _create_missing(self, with_workloads: bool) -> list[str]:
-        """Workloads and custom resources come last: the former may bring pods, and the latter need webhooks."""
+    async def _create_missing(self, is_due: Callable[[SavedObject], bool]) -> list[str]:
+        """Creates the missing objects that are due, and returns the problems. A later call creates the others."""
         skipped = self._flags.skip_volumes
         live = await objects.read_live(self._cluster, self._namespace, self._saved)
         steps = object_plan.plan(self._saved, live, self._data.is_used_by, self._include)
@@ -303,11 +307,11 @@ class RollbackProcedure:
             obj
             for obj in self._saved
             if obj in missing or not (obj.is_restriction or obj.resource == CLAIMS)
-            if obj.resource != "persistentvolumes" or obj.name in volumes
+            if obj.resource != VOLUMES or obj.name in volumes
         ]
-        later = [] if with_workloads else [o for o in wanted if o.needs_restrictions and o.resource != "services"]
+        later = [obj for obj in wanted if not is_due(obj)]
         return await namespace_restore.create(
-            [obj for obj in wanted if obj not in later],
+            [obj for obj in wanted if is_due(obj)],
             self._cluster.clock,
             self._cluster.report,
             self._cluster.client,
@@ -320,7 +324,7 @@ class RollbackProcedure:
         if await self._quota.find():
             await self._record()
         await self._quota.start_pods()
-        self._run.problems += await self._create_missing(with_workloads=True)
+        self._run.problems += await self._create_missing(lambda _: True)
 
     async def _check(self) -> None:
         cluster, problems = self._cluster, self._run.problems

@@ -117,6 +117,24 @@ def test_retention_policies_delete_no_pvc(site: Site, service: str) -> None:
     assert (site.running(), claims()) == before
 
 
+@pytest.mark.parametrize("policy", ["Retain", "Delete"])
+def test_a_deleted_pvc_is_back_before_its_statefulset_can_create_another(site: Site, policy: str) -> None:
+    site.cluster.apply(workload("StatefulSet", "db:1", "", volumeClaimTemplates=[claim("own")]))
+    site.cluster.wait_until_idle()
+    volume = site.get("pvc/own-db-0")["spec"]["volumeName"]
+    site.cluster.patch(f"pv/{volume}", {"spec": {"persistentVolumeReclaimPolicy": policy}})
+    site.cluster.patch("pvc/own-db-0", {"metadata": {"annotations": {"example.com/owner": "shop"}}})
+    site.back_up()
+    site.cluster.patch("statefulset/db", {"spec": {"replicas": 0}})
+    site.cluster.wait_until_idle()
+    site.cluster.delete("pvc/own-db-0")
+    site.cluster.wait_until_idle()
+    site.roll_back()
+    restored = site.get("pvc/own-db-0")
+    assert (restored["spec"]["volumeName"], site.running()) == (volume, ["db:1"])
+    assert restored["metadata"]["annotations"]["example.com/owner"] == "shop"
+
+
 @pytest.mark.long
 def test_immutable_fields(site: Site) -> None:
     def manifests(version: str) -> list[Obj]:

@@ -282,9 +282,24 @@ class RollbackProcedure:
         if failed := await self._create_missing(lambda obj: obj.resource == "services" or not obj.needs_restrictions):
             raise CommandError("\n  ".join(failed))
         await self._check_guard()
+        if lost := await self._describe_lost_data():
+            raise CommandError("\n  ".join(lost))
         await self._quota.suspend(self._progress.jobs - done, False)
         differing = sorted(object_plan.differing_versions(await self._steps()))[:MAX_DIFFERING]
         await self._record(has_started=True, differing=frozenset(differing))
+
+    async def _describe_lost_data(self) -> list[str]:
+        """Names the PVCs that do not lead to their restored data. A volume may have moved, which keeps its branch."""
+        problems = []
+        for planned in self._plan.claims.volumes:
+            name = planned.claim.partition("/")[2]
+            claim = await self._cluster.find(f"/api/v1/namespaces/{self._namespace}/{CLAIMS}/{name}")
+            volume = await self._cluster.find_volume(planned.name)
+            if volume is None or field(claim, "spec.volumeName") != planned.name:
+                problems.append(f"PVC {planned.claim} does not have its restored volume {planned.name}")
+            elif volume.record.current_branch.backup != self._manifest.short_id:
+                problems.append(f"the restored data of PVC {planned.claim} have been replaced by something else")
+        return problems
 
     async def _changed_again(self) -> list[str]:
         """Names the objects whose steps an operator, a sync or a person has undone."""
@@ -337,6 +352,7 @@ class RollbackProcedure:
         problems += await wait(cluster.client)
         changed = await self._changed_again()
         problems += [f"something has changed {name} again; pause it, and repeat this" for name in changed]
+        problems += await self._describe_lost_data()
         problems += await self._report_withheld()
         await self._quota.remove()
         if saved := self._progress.saved:

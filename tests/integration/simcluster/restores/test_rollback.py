@@ -6,8 +6,11 @@ from collections.abc import Iterator
 import pytest
 
 from apimachinery import Obj
+from contracts.volume_records import Branch, VolumeRecord
 from skiff.errors import CommandError
 from skiff.operations import cluster as storage_cluster
+from skiff.operations.cluster import Volume
+from skiff.restore.namespace import restore_outcome
 from tests.integration.simcluster.test_manifests_directory import Node
 from tests.support.simulated_backups import Site, claim, contents, definition, obj, serve_json, workload
 
@@ -250,6 +253,53 @@ def test_pods_that_got_past_the_quota_are_no_success(site: Site) -> None:
     site.roll_back(code=1)
     site.roll_back()
     assert (site.started(), site.data) == ({"web:1"}, {"data": "schema 1"})
+
+
+def replace_data(site: Site) -> None:
+    """Does what a VolumeRestore or `skiff volumes use` does."""
+    [volume] = map(Volume, site.cluster.list("persistentvolumes"))
+    generation = volume.record.generation + 1
+    record = VolumeRecord(generation, branch=Branch(generation=generation, afterBackup=2))
+    site.cluster.patch(f"pv/{volume.name}", {"metadata": {"annotations": record.annotations()}})
+    site.data["data"] = "other data"
+
+
+def test_no_pod_starts_on_data_that_something_else_has_replaced(site: Site) -> None:
+    upgrade(site)
+    site.on_restore = lambda: replace_data(site)
+    assert "the restored data of PVC shop/data have been replaced" in site.roll_back(code=1)
+    assert site.running() == []
+    site.on_restore = lambda: None
+    site.roll_back()
+    assert (site.running(), site.data) == (["web:1"], {"data": "schema 1"})
+
+
+def test_no_pod_starts_on_a_pvc_that_something_else_has_created(site: Site) -> None:
+    upgrade(site)
+    site.cluster.patch(f"pv/{site.backups[0].volumes[0].name}", {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    site.cluster.delete("deployment/web")
+    site.cluster.delete("pvc/data")
+    site.cluster.wait_until_idle()
+    site.on_restore = lambda: site.cluster.apply(claim())
+    assert "PVC shop/data does not have its restored volume" in site.roll_back(code=1)
+    assert site.running() == []
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_volume_may_move_while_its_pods_start_but_not_be_replaced(
+    site: Site, monkeypatch: pytest.MonkeyPatch, is_replaced: bool
+) -> None:
+    async def change_volume(*_: object) -> list[str]:
+        [volume] = map(Volume, site.cluster.list("persistentvolumes"))
+        moved = VolumeRecord(volume.record.generation + 1, branch=volume.record.branch)
+        site.cluster.patch(f"pv/{volume.name}", {"metadata": {"annotations": moved.annotations()}})
+        if is_replaced:
+            replace_data(site)
+        return []
+
+    upgrade(site)
+    monkeypatch.setattr(restore_outcome, "wait", change_volume)
+    assert ("have been replaced" in site.roll_back(code=3 if is_replaced else 0)) == is_replaced
 
 
 @pytest.mark.parametrize("has_started", [False, True])

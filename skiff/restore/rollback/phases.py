@@ -15,6 +15,7 @@ from component_base.logs import escape_control_chars
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest
 from contracts.rollbacks import Progress
+from contracts.volume_records import held_notice
 from diagnostics.why.objects import field
 from skiff.backup import cluster_backup
 from skiff.errors import CommandError
@@ -346,8 +347,9 @@ class RollbackProcedure:
         expected = restore_outcome.expected_counts(self._saved)
         if (at_backup := progress_in(self._findings.stored)) and not at_backup.has_started:
             expected |= at_backup.ready
-        volumes = [volume for volume in await cluster.volumes() if volume.claim.namespace == self._namespace]
-        seconds = 0.0 if any(volume.record.repair for volume in volumes) else self._flags.timeout  # no pod would start
+        held = await self._describe_held_volumes()
+        problems += held
+        seconds = 0.0 if held else self._flags.timeout  # their pods would not start
         wait = partial(restore_outcome.wait, self._saved, expected, seconds, cluster.clock, cluster.report)
         problems += await wait(cluster.client)
         changed = await self._changed_again()
@@ -358,6 +360,16 @@ class RollbackProcedure:
         if saved := self._progress.saved:
             undo, delete = command_for(self._flags, saved), shell_command("skiff backup delete", saved)
             cluster.report(f"`{undo}` undoes this; that backup stays until `{delete}`")
+
+    async def _describe_held_volumes(self) -> list[str]:
+        """Names the volumes that wait for a repair, and that the backup's workloads or pods use."""
+        users = [*self._saved, *(obj for obj in self._findings.stored if obj.resource == "pods")]
+        problems = []
+        for volume in await self._cluster.volumes():
+            is_held = volume.record.repair and volume.is_bound and volume.claim.namespace == self._namespace
+            if is_held and any(user.uses_claim(volume.claim.name) for user in users):
+                problems.append(held_notice(str(volume.claim)))
+        return problems
 
     async def _report_withheld(self) -> list[str]:
         """Names what was left out. Returns a problem for each object that may still lead to the newer version."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from apimachinery import Obj
-from contracts.volume_records import Branch, VolumeRecord
+from contracts.volume_records import Branch, Repair, VolumeRecord
 from skiff.errors import CommandError
 from skiff.operations import cluster as storage_cluster
 from skiff.operations.cluster import Volume
@@ -194,6 +194,21 @@ def test_an_older_version_that_does_not_start_is_exit_3(site: Site) -> None:
     assert "no image web:1" in output.partition("deployments.apps/web worked at the time of the backup")[2]
     site.undo(output)
     assert site.running() == ["web:2"]
+
+
+@pytest.mark.parametrize("held", ["data", "copy"])
+def test_a_held_volume_does_not_hide_that_the_application_is_down(site: Site, held: str) -> None:
+    upgrade(site)
+    site.cluster.apply(claim("copy"), workload("Pod", "shell:2", "copy"))
+    site.cluster.wait_until_idle()
+    site.cluster.delete("pod/shell")
+    annotations = VolumeRecord().held_for(Repair("ab")).annotations()
+    volume = site.get(f"pvc/{held}")["spec"]["volumeName"]
+    site.cluster.patch(f"pv/{volume}", {"metadata": {"annotations": annotations}})
+    site.cluster.simulate_pods("version=1", state="ImagePullBackOff")
+    output = site.roll_back(f"--timeout=1s --skip-volume=shop/{held}", 3)
+    assert ("PVC shop/data is on hold" if held == "data" else "web worked at the time of the backup") in output
+    assert "PVC shop/copy is on hold" not in output
 
 
 def test_obstacles_are_found_before_the_pods_stop(site: Site) -> None:

@@ -386,9 +386,22 @@ def since_downgrade(backups: Sequence[Manifest]) -> Manifest | None:
 
 
 def rollbacks_since(backups: Sequence[Manifest], backup: Manifest) -> list[str]:
-    """Returns the namespaces whose rollback has begun after a backup, as the states that those have saved show."""
-    later = [other for other in backups if other.clusterId == backup.clusterId and other.sequence > backup.sequence]
+    """Returns the namespaces whose rollback has saved its state after a backup began."""
+    first = backup.concurrentFrom or backup.sequence
+    later = [other for other in backups if other.clusterId == backup.clusterId and other.sequence >= first]
     return sorted({saved.namespace for saved in later if saved.namespace})
+
+
+def check_not_rolled_back(chosen: Candidate, candidates: Sequence[Candidate]) -> None:
+    """Raises DoubtfulChoiceError if a rollback has saved the same data after the chosen backup began.
+
+    This is for data that have no record of their branch, such as those of a deleted volume.
+    """
+    first = chosen.concurrent_from or chosen.sequence
+    if any(copy.needs_request and copy.sequence >= first and copy.name != chosen.name for copy in candidates):
+        backups = [copy for copy in candidates if copy.entries and not copy.needs_request]
+        newest = sorted(backups, key=lambda copy: -copy.sequence)[:MAX_NAMED]
+        raise DoubtfulChoiceError("it was rolled back after its last backup began", newest)
 
 
 def choose_backup(backups: Sequence[Manifest], advice: str = "choose one with --backup") -> Manifest:

@@ -85,7 +85,9 @@ def check_not_rolled_back(request: RestoreRequest, manifest: Manifest | None, la
     options = request.options
     if manifest is None or last is None or options.backup_id or options.claim:
         return
-    if last.status.hasChanged and manifest.sequence <= last.spec.afterBackup:
+    # The sequence does not tell a backup that was still running from one that began afterwards.
+    has_overlapped = manifest.time < timestamps.parse_or(last.status.completionTime, 0.0)
+    if last.status.hasChanged and (manifest.sequence <= last.spec.afterBackup or has_overlapped):
         raise CommandError(
             f"a rollback of namespace {options.namespace} began after the newest backup, which may have what it "
             f"replaced. Pass `{shell_command('--backup', last.spec.backup)}` for the backup that it went to, "

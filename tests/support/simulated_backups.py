@@ -12,6 +12,7 @@ import secrets
 import shlex
 import shutil
 import ssl
+import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from functools import partial
@@ -274,7 +275,7 @@ class Site:
         manifest = Manifest(
             id=identifier,
             sequence=len(self.backups) + 1,
-            time=0,
+            time=time.time(),
             clusterId=self._cluster_id,
             repository=str(_ACCESS),
             namespace=namespace,

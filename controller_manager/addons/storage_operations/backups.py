@@ -29,11 +29,18 @@ VOLUME_RETRY_SECONDS = 60.0, 600.0, 3600.0
 
 
 def restore_times(volumes: Iterable[tuple[str, VolumeRecord]]) -> dict[str, float]:
-    """Returns when each node last got a restored volume that has no backup since. `volumes` has (node, record)."""
+    """Returns when each node last got a restored volume. `volumes` has (node, record).
+
+    A volume's last backup may have begun before the restore, or be in another schedule's repository. So it only keeps
+    a later migration or failover from counting as a restore.
+    """
     times: dict[str, float] = {}
     for node, record in volumes:
-        after = record.current_branch.afterBackup
-        if after is None or record.hold or (record.backup and record.backup.sequence > after):
+        branch = record.current_branch
+        if branch.afterBackup is None or record.hold:
+            continue
+        has_moved = record.generation > branch.generation
+        if has_moved and record.backup and record.backup.sequence > branch.afterBackup:
             continue
         times[node] = max(times.get(node, 0.0), record.switchTime)
     return times

@@ -1,6 +1,5 @@
 """Decides which copy each volume of a restore gets. It only lists the repositories, and prompts for nothing."""
 
-from collections.abc import Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -179,16 +178,8 @@ def _choose(request: RestoreRequest, manifest: Manifest | None, target: Target) 
     goal = Goal.OVERWRITE if replaces else Goal.RECOVER
     choice = recovery_choice.choose(candidates, tuple(claims), goal, requested, current)
     if target.branch is None and choice.chosen.entries and not requested:
-        _check_not_rolled_back(choice.chosen, candidates)
+        recovery_choice.check_not_rolled_back(choice.chosen, candidates)
     return choice
-
-
-def _check_not_rolled_back(chosen: Candidate, candidates: Sequence[Candidate]) -> None:
-    """A deleted volume has no record of its last restore, but a rollback has saved its state before."""
-    if any(copy.needs_request and copy.sequence > chosen.sequence for copy in candidates):
-        backups = [copy for copy in candidates if copy.entries and not copy.needs_request]
-        newest = sorted(backups, key=lambda copy: -copy.sequence)[: recovery_choice.MAX_NAMED]
-        raise DoubtfulChoiceError("it was rolled back after its last backup", newest)
 
 
 def _check_groups(request: RestoreRequest, chosen: dict[str, tuple[str, Candidate]]) -> list[str]:

@@ -431,7 +431,9 @@ def test_the_report_of_an_earlier_generation_changes_no_branch() -> None:
         ({}, True),
         ({"branch": records.TRUNK}, False),
         ({"hold": Hold.CONFLICT}, False),
-        ({"backup": records.LastBackup(NOW, "consistent", sequence=3)}, False),
+        pytest.param({"backup": records.LastBackup(NOW, "consistent", sequence=3)}, True, id="overlapping backup"),
+        pytest.param({"generation": 1}, True, id="moved"),
+        pytest.param({"generation": 1, "backup": records.LastBackup(NOW, "", sequence=3)}, False, id="moved later"),
     ],
 )
 def test_a_restored_volume_gets_one_extra_backup(record: Obj, is_due: bool) -> None:

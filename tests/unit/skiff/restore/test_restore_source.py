@@ -1,21 +1,25 @@
 """Which backup `skiff restore` selects in a repository with several clusters, nodes and kinds of backups."""
 
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from apimachinery import timestamps
 from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestNode
+from contracts.restore_operations import RestoreOperation
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.config.settings import Layout
 from skiff.repository import recovery_choice
 from skiff.repository.repository import Backups, Repository
 from skiff.repository.restic import RepositoryAccess
-from skiff.restore import restore_source
+from skiff.restore import namespace_plan, restore_source
 from skiff.restore.node import node_restore, volume_plan
 from skiff.restore.request import RestoreOptions, RestoreRequest
 from tests.unit.skiff.backup.fakes import manifest, saved_volume
@@ -166,3 +170,27 @@ def test_the_newest_backup_is_no_default_for_a_namespace_that_was_rolled_back_si
     assert "rollback" not in capsys.readouterr().out
     assert restore_source.select(restoring(*stored))[0] == stored[1]
     assert "warning: a rollback of namespace shop" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("concurrent_from", "is_doubtful"), [(2, True), (3, False)])
+def test_a_backup_that_was_running_during_a_rollback_does_not_hide_it(
+    restoring: RequestFactory, concurrent_from: int, is_doubtful: bool
+) -> None:
+    last = manifest(3, saved_volume(), concurrentFrom=concurrent_from)
+    stored = manifest(1, saved_volume()), manifest(2, saved_volume(), namespace="shop", concurrentFrom=2), last
+    copies = recovery_choice.in_backups(stored, {"pvc-1": "shop/pvc-1"})
+    with pytest.raises(CommandError, match="a rollback of namespace shop") if is_doubtful else nullcontext():
+        restore_source.select(restoring(*stored, namespace="shop"))
+    with pytest.raises(CommandError, match="rolled back") if is_doubtful else nullcontext():
+        recovery_choice.check_not_rolled_back(copies[2], copies)
+    recovery_choice.check_not_rolled_back(copies[1], copies)  # as after an undo
+
+
+@pytest.mark.parametrize(("began", "is_doubtful"), [(99, True), (101, False)])
+def test_nor_does_it_hide_one_that_has_saved_no_state(restoring: RequestFactory, began: int, is_doubtful: bool) -> None:
+    spec = {"type": "Rollback", "title": "it", "node": "a", "backup": "bbbb1", "afterBackup": 1}
+    status = {"phase": "Succeeded", "hasChanged": True, "completionTime": timestamps.format(100)}
+    operation = msgspec.convert({"metadata": {"name": "a"}, "spec": spec, "status": status}, RestoreOperation)
+    last = manifest(2, time=began, concurrentFrom=2)
+    with pytest.raises(CommandError, match="--backup bbbb1") if is_doubtful else nullcontext():
+        namespace_plan.check_not_rolled_back(restoring(last, namespace="shop"), last, operation)

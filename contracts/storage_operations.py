@@ -34,6 +34,8 @@ WITHDRAW_ANNOTATION = f"{GROUP}/withdraw-access"
 PASSWORD_CHANGE_ANNOTATION = f"{GROUP}/password-change"
 #: On a schedule: NODE=KEY for each control-plane node without pods that has got the password of this restic key.
 PASSWORD_HOLDERS_ANNOTATION = f"{GROUP}/password-holders"
+#: On a schedule: when the last rollback ended, in RFC 3339 format. The schedule then makes an extra backup.
+ROLLBACK_ANNOTATION = f"{GROUP}/last-rollback"
 #: Keeps a running operation that is deleted until it has been rolled back.
 FINALIZER = f"{GROUP}/coordinator"
 #: Marks the operations that the controller has created.

@@ -14,7 +14,8 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from apimachinery import Obj
+from apimachinery import Obj, timestamps
+from apimachinery.errors import tolerate
 from contracts import storage_operations as api
 from contracts.storage_operations import SCHEDULE_NAME, ClusterBackupSchedule
 from kubeclient.paths import path_segment
@@ -124,6 +125,13 @@ async def annotate(cluster: Cluster, name: str, annotation: str, value: str | No
     """Sets an annotation of a schedule, or with None removes it."""
     patch = {"metadata": {"annotations": {annotation: value}}}
     await cluster.retry(partial(cluster.client.patch, _path(name), patch, MERGE_PATCH))
+
+
+async def note_rollback(cluster: Cluster) -> None:
+    """Has each schedule make an extra backup soon, since its newest one may have what a rollback has replaced."""
+    for name in await read_all(cluster):
+        with tolerate(404):
+            await annotate(cluster, name, api.ROLLBACK_ANNOTATION, timestamps.format(cluster.clock.now()))
 
 
 def listed(schedule: ClusterBackupSchedule, annotation: str) -> set[str]:

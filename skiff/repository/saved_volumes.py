@@ -35,6 +35,10 @@ def find(
             candidates, tuple(claims), Goal.OVERWRITE, current=branches.last_recorded(found)
         )
         _check_not_shrunk(choice.chosen, candidates)
+        for entry in entries:
+            if entry.hostPath:  # it has no branch, and a rollback may have saved only some of these
+                copies = backups.candidates(found[-1].clusterId, {entry.name: ""})
+                recovery_choice.check_not_rolled_back(choice.chosen, copies)
     except DoubtfulChoiceError as error:
         raise CommandError(f"{join(names)}: {error.explain(lambda name: shell_command('--backup', name))}") from error
     except recovery_choice.NoCopyError as error:

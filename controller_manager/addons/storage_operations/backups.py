@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from apimachinery import timestamps
 from contracts.storage_operations import (
     MIN_BACKUP_INTERVAL_SECONDS,
+    ROLLBACK_ANNOTATION,
     BackupSpec,
     ClusterBackup,
     ClusterBackupSchedule,
@@ -22,7 +23,7 @@ FIRST_DELAY_SECONDS = 30.0
 HISTORY_LIMIT = 10
 #: In one interval, since a node may come and go all the time.
 MAX_EARLY_RETRIES = 20
-#: From the restore of a volume to its extra backup. A rollback has time to finish, and its owner to undo it.
+#: From a restore or rollback to its extra backup. A rollback has time to finish, and its owner to undo it.
 RESTORE_DELAY_SECONDS = 600.0
 #: Before each retry of a volume that a backup has missed, as one that was moving. Then it waits for a regular backup.
 VOLUME_RETRY_SECONDS = 60.0, 600.0, 3600.0
@@ -57,7 +58,7 @@ def next_backup(
 
     A node that has joined or returned is backed up at once, and one that has failed after a tenth of the interval.
     One whose volume was missed, or that is in `restored`, the result of `restore_times`, is backed up again.
-    These backups displace no others.
+    So is any one node after a rollback, since the others follow it. These backups displace no others.
     """
     runs = [run for run in runs_of(schedule, backups, now) if run.is_scheduled and not run.spec.verify]
     unfinished = [run for run in runs if not run.status.phase.is_final]
@@ -83,12 +84,13 @@ def next_backup(
             has_returned = since > cycle[-1].created and len(cycle) < MAX_EARLY_RETRIES
             due[name] = min(retry, since + FIRST_DELAY_SECONDS) if has_returned or name not in tried else retry
     extra = _volume_retry_times(cycle)
-    for name, time in (restored or {}).items():
+    available = sorted(name for name, node in nodes.items() if node.is_available and name not in late)
+    rolled_back = timestamps.parse_or(schedule.metadata.annotations.get(ROLLBACK_ANNOTATION), 0.0)
+    for name, time in (*(restored or {}).items(), *((name, rolled_back) for name in available[:1])):
         if cycle[-1].created < time <= now:
             extra.setdefault(name, time + RESTORE_DELAY_SECONDS)
     for name, time in extra.items():
-        is_available = name in nodes and nodes[name].is_available and name not in late
-        if is_available and len(cycle) < MAX_EARLY_RETRIES:
+        if name in available and len(cycle) < MAX_EARLY_RETRIES:
             due.setdefault(name, time)
     regular = schedule.spec.next_time(cycle[0].created)
     if due and max(now, first := min(due.values())) < regular:

@@ -17,7 +17,7 @@ from contracts.backup_manifests import Manifest
 from contracts.rollbacks import Progress
 from contracts.volume_records import held_notice
 from diagnostics.why.objects import field
-from skiff.backup import cluster_backup
+from skiff.backup import cluster_backup, schedule
 from skiff.errors import CommandError
 from skiff.repository import repository_lease
 from skiff.repository.repository import Backups
@@ -356,6 +356,7 @@ class RollbackProcedure:
         problems += [f"something has changed {name} again; pause it, and repeat this" for name in changed]
         problems += await self._describe_lost_data()
         problems += await self._report_withheld()
+        await schedule.note_rollback(cluster)
         await self._quota.remove()
         if saved := self._progress.saved:
             undo, delete = command_for(self._flags, saved), shell_command("skiff backup delete", saved)

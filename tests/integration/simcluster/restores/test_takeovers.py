@@ -13,10 +13,11 @@ import pytest
 from component_base.file_locks import file_lock
 from contracts.restore_operations import RestoreOperation
 from contracts.rollbacks import PROGRESS, ROLLBACK_QUOTA
-from contracts.storage_operations import Phase
+from contracts.storage_operations import GROUP, VERSION, Phase
 from contracts.volume_records import Hold
 from skiff.commands import restore_in_cluster
 from skiff.health import restores
+from skiff.node.addons import storage_crds
 from skiff.node.config import node_state
 from skiff.operations.cluster import Volume
 from skiff.repository import readers
@@ -437,3 +438,18 @@ def test_the_newest_backup_is_no_default_after_a_rollback_without_a_saved_state(
     assert findings(site) == []
     site.delete_namespace()
     assert f"`--backup {site.backups[0].id}` for the backup that it went to" in site.restore(code=1)
+
+
+def test_a_directory_that_was_rolled_back_has_no_default_until_the_extra_backup(site: Site) -> None:
+    [crd] = (body for _, body in storage_crds.objects() if body["spec"]["names"]["kind"] == "ClusterBackupSchedule")
+    site.cluster.apply(crd)
+    spec = {"repository": "/backups", "keep": 1}
+    site.cluster.apply(obj(f"{GROUP}/{VERSION}/ClusterBackupSchedule", "default", spec=spec))
+    upgrade_with_directory(site)
+    site.back_up()
+    KINDS["host-path"].start(site)
+    assert "storage.skiff.dev/last-rollback" in site.get("clusterbackupschedule/default")["metadata"]["annotations"]
+    command = f"skiff restore directory {site.node}:{PHOTOS} --dry-run"
+    assert f"--backup {site.backups[0].id}" in site.run(command, 1)
+    site.back_up()
+    assert site.backups[-1].id in site.run(command)

@@ -447,6 +447,18 @@ def test_a_restored_volume_gets_one_extra_backup(record: Obj, is_due: bool) -> N
         assert harness.created(CLUSTER, 5000) == []
 
 
+def test_a_rollback_gets_one_extra_backup_also_without_volumes() -> None:
+    harness = scheduled(intervalSeconds=86_400)
+    harness.finish(CLUSTER, 0, "Succeeded", **SAVED)
+    harness.node("a", LIVE, ready="False")
+    metadata = {"name": "default", "annotations": {"storage.skiff.dev/last-rollback": timestamps.format(NOW + 100)}}
+    spec = {"repository": "/nas", "keep": 1, "intervalSeconds": 86_400}
+    harness.put(api.SCHEDULES, {"metadata": metadata, "spec": spec})
+    assert [harness.created(CLUSTER, after) for after in (699, 700)] == [[], [DEFAULT | {"nodes": ["b"]}]]
+    harness.finish(CLUSTER, 700, "Succeeded", **SAVED)
+    assert harness.created(CLUSTER, 5000) == []
+
+
 def test_a_missed_volume_is_retried_a_few_times() -> None:
     harness, time = scheduled(intervalSeconds=86_400), 0.0
     missed = SAVED | {"volumes": [{"name": "pvc-1", "node": "a", "copy": "1"}, {"name": "pvc-2", "node": "b"}]}

@@ -40,6 +40,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     has_started: bool = False
     #: The `differing_versions` at that time, such as a Service whose node port was taken. Any other is a later change.
     differing: frozenset[str] = frozenset()
+    #: The values of --skip-volume at that time. Their data are not back.
+    skipped: frozenset[str] = frozenset()
     #: What the pods said before they were stopped; see `expected_counts` and `moved_tags`.
     ready: Mapping[str, int] = {}
     images: Mapping[str, str] = {}

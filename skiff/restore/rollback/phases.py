@@ -287,7 +287,9 @@ class RollbackProcedure:
             raise CommandError("\n  ".join(lost))
         await self._quota.suspend(self._progress.jobs - done, False)
         differing = sorted(object_plan.differing_versions(await self._steps()))[:MAX_DIFFERING]
-        await self._record(has_started=True, differing=frozenset(differing))
+        await self._record(
+            has_started=True, differing=frozenset(differing), skipped=frozenset(self._flags.skip_volumes)
+        )
 
     async def _describe_lost_data(self) -> list[str]:
         """Names the PVCs that do not lead to their restored data. A volume may have moved, which keeps its branch."""

@@ -299,12 +299,9 @@ class _Comparison:
         )
         if earlier and earlier.target == target:
             image_pins.pin(self._saved, earlier.images)
-            # One that was interrupted while it waited for its pods may have been left so for weeks.
-            steps = object_plan.plan(self._saved, live, lambda _: False, self._include) if earlier.has_started else []
-            if object_plan.differing_versions(steps) - earlier.differing:
+            if reason := self._reason_to_begin_anew(earlier, live):
                 self._progress = replace(self._progress, images={**earlier.images, **self._progress.images})
-                which = f"the rollback that saved {earlier.saved}" if earlier.saved else "the interrupted rollback"
-                self.lines.append(f"begin anew, since objects have changed after {which}")
+                self.lines.append(f"begin anew, since {reason}")
             else:
                 self._progress, moved = replace(earlier, node=own, has_operation=True, hostnames=hostnames), {}
         elif earlier and not earlier.has_started:  # no pod has written since it saved the state
@@ -322,6 +319,19 @@ class _Comparison:
         self.lines += image_pins.describe_untagged(self._progress.images, on_nodes)
         unconfirmed = sorted(moved.keys() - self._progress.images.keys())
         self.obstacles += [image_pins.describe_unconfirmed(tag, moved[tag]) for tag in unconfirmed]
+
+    def _reason_to_begin_anew(self, earlier: Progress, live: Sequence[SavedObject]) -> str:
+        """Returns why it is not enough to finish an earlier rollback to the same backup; or ""."""
+        if not earlier.has_started:
+            return ""
+        which = f"the rollback that saved {earlier.saved}" if earlier.saved else "the interrupted rollback"
+        if unrestored := earlier.skipped.difference(self._flags.skip_volumes):
+            return f"{which} has skipped {min(unrestored)}"
+        # One that was interrupted while it waited for its pods may have been left so for weeks.
+        steps = object_plan.plan(self._saved, live, lambda _: False, self._include)
+        if object_plan.differing_versions(steps) - earlier.differing:
+            return f"objects have changed after {which}"
+        return ""
 
     async def _may_have_new_writes(self) -> bool:
         """Only a signed checkpoint and an untouched quota prove that no pod has run since an earlier rollback stopped.

@@ -178,3 +178,15 @@ def test_a_rollback_without_a_saved_state_is_continued_without_one(site: Site) -
     output = site.roll_back()
     assert ("cannot be undone" in output, "undoes this" in output) == (True, False)
     assert (len(site.backups), site.data["data"], set(site.running())) == (1, "schema 1", {"web:1"})
+
+
+@pytest.mark.parametrize(("first", "second"), [("", ""), ("--without-saving", ""), ("", "--skip-volume=shop/data")])
+def test_a_repetition_restores_a_volume_that_is_no_longer_skipped(site: Site, first: str, second: str) -> None:
+    site.cluster.apply(claim(), workload("Deployment", "web:1"))
+    site.data["data"] = "schema 1"
+    site.back_up()
+    site.data["data"] = "schema 2"
+    assert kill_after(site, lambda _, request: re.match(STARTED, request), f"--skip-volume=shop/data {first}")
+    site.roll_back(second)
+    saved = [volume.snapshot for volume in site.backups[-1].volumes]
+    assert (site.data["data"], saved) == (("schema 2", []) if second else ("schema 1", ["schema 2"]))

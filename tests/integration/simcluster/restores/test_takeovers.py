@@ -271,6 +271,14 @@ def test_a_restore_does_not_replace_a_half_done_rollback(site: Site, monkeypatch
     assert site.operation() == stopped
 
 
+def test_a_restore_into_a_cancelled_rollback_starts_no_pod_and_is_no_success(site: Site) -> None:
+    kill_in(site, ROLLBACK, "RestoreData")
+    site.cluster.delete(OPERATION)
+    site.take_over()
+    output = site.run(f"{PVC.command} --backup={site.backups[0].id} --timeout=1s", 3)
+    assert ("is unfinished" in output, site.running(), site.data["data"]) == (True, [], OLD["data"])
+
+
 @pytest.mark.parametrize("time", ["prompt", "download", "outage"])
 def test_a_namespace_that_somebody_creates_meanwhile_gets_nothing(
     site: Site, monkeypatch: pytest.MonkeyPatch, time: str

@@ -42,7 +42,7 @@ from skiff.restore.namespace.namespace_copy import CopyPlan
 from skiff.restore.namespace.namespace_restore_plan import CREATED_BY_RESTORE
 from skiff.restore.operation.plan import Flags, Plan
 from skiff.restore.pvc import claim_plan, claim_survey
-from skiff.restore.request import RestoreRequest, SavedVolume
+from skiff.restore.request import RestoreRequest, SavedVolume, check_chosen_copies
 from skiff.restore.saved_namespace import SavedNamespace
 
 
@@ -154,11 +154,11 @@ async def check_conflicts(selection: Selection, flags: Flags, client: RestClient
 
 def _check_volume_names(request: RestoreRequest, manifest: Manifest | None, selection: Selection) -> None:
     known = {claim for volume in selection.volumes for claim in volume.claims}
+    check_chosen_copies(request.options, known)
     if manifest:
         known |= {entry.label for entry in manifest.volumes}
-    for flag, given in (("--skip-volume", request.options.skip_volumes), ("--use", request.options.copies)):
-        if unknown := set(given) - known:
-            raise CommandError(f"{flag}: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
+    if unknown := set(request.options.skip_volumes) - known:
+        raise CommandError(f"--skip-volume: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
 
 
 def _check_rollback(request: RestoreRequest, saved: SavedNamespace) -> None:

@@ -1,10 +1,11 @@
 """What a restore is asked to do, and where it finds its backups."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from kubelet.volumes.local_path_store import ClaimRecord
+from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
 from skiff.repository.repository import Backups
@@ -54,6 +55,15 @@ class RestoreOptions:
 
     def requested_copy(self, claim: str) -> str:
         return self.copies.get(claim, self.backup_id)
+
+
+def check_chosen_copies(options: RestoreOptions, claims: Set[str]) -> None:
+    """Raises CommandError if --use names anything but these PVCs, since it would have no effect."""
+    if unknown := options.copies.keys() - claims:
+        hint = "pass NAMESPACE/NAME of one that it restores"
+        if ":" in min(unknown):
+            hint = "for a host directory, run `skiff restore directory` with --backup"
+        raise CommandError(f"--use: this restore has no PVC {min(unknown)}; {hint}")
 
 
 @dataclass(frozen=True)

@@ -45,7 +45,7 @@ def plan(facts: Facts, targets: Mapping[str, Target], is_new_host: bool = False)
         assert entry.hostPath is not None
         step = Step(row=Row(label=entry.label, node=entry.node, action=Action.RESTORE))
         rival = next((other for other in taken if _overlap(other, entry.hostPath)), None)
-        if entry.node != facts.node and entry.node not in facts.lost_nodes:
+        if not facts.restores(entry.node):
             steps.append(step.with_action(Action.LEAVE))
         elif entry.label in facts.options.skip_volumes:
             steps.append(step.with_action(Action.SKIP))

@@ -22,7 +22,7 @@ from skiff.operations.cluster import Volume
 from skiff.repository import branches, recovery_choice
 from skiff.repository.recovery_choice import Candidate, Choice, DoubtfulChoiceError, Goal, Kind, NoCopyError, use_flag
 from skiff.restore.node.outcome import Action, Row
-from skiff.restore.request import RestoreOptions
+from skiff.restore.request import RestoreOptions, check_chosen_copies
 
 OLDER_FLAG = "--use-older-backups"
 #: A pool needs this much more than its volumes, for XFS and its own metadata.
@@ -85,6 +85,10 @@ class Facts:
     def earlier_backups(self) -> Sequence[Manifest]:
         return self.backups[: self.backups.index(self.manifest)] if self.manifest else ()
 
+    def restores(self, node: str) -> bool:
+        """Returns whether this host is to get the data of a node."""
+        return node == self.node or node in self.lost_nodes
+
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
@@ -133,9 +137,9 @@ def plan(facts: Facts) -> tuple[Step, ...]:
     labels = {step.row.label for step in steps}
     labels |= {entry.label for entry in facts.manifest.volumes if entry.node == facts.node} if facts.manifest else set()
     labels |= {entry.label for entry in facts.manifest.volumes if entry.hostPath} if facts.manifest else set()
-    for flag, given in (("--skip-volume", facts.options.skip_volumes), ("--use", facts.options.copies)):
-        if unknown := set(given) - labels:
-            raise CommandError(f"{flag}: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
+    if unknown := set(facts.options.skip_volumes) - labels:
+        raise CommandError(f"--skip-volume: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
+    check_chosen_copies(facts.options, {step.row.label for step in steps if facts.restores(step.row.node)})
     steps = _fit(facts, [_check_group(facts, step, steps) for step in steps])
     for step in steps:
         _check_is_safe(facts, step)
@@ -146,7 +150,7 @@ def _plan_volume(facts: Facts, name: str) -> Step:
     entry, recorded = facts.manifest.volume(name) if facts.manifest else None, facts.recorded.get(name)
     step, local = _locate(facts, name, entry, recorded), facts.local.get(name, LocalCopies())
     claim, node = step.row.label, step.row.node
-    if node != facts.node and node not in facts.lost_nodes:
+    if not facts.restores(node):
         return _leave(facts, step, recorded)
     if claim in facts.options.skip_volumes:
         return step.with_action(Action.SKIP)

@@ -337,6 +337,12 @@ def test_an_emptied_directory_needs_the_consent_to_an_older_backup(site: LostClu
     assert (photos / "1").exists()
 
 
+def test_a_copy_cannot_be_chosen_for_what_would_not_get_it(site: LostCluster, photos: Path) -> None:
+    backup = site.backups[0].id
+    assert "`skiff restore directory`" in site.restore(f"--all-nodes-lost --use=w:{photos}={backup}", 1)
+    assert "has no PVC far/db" in site.restore(f"--node=a --use=far/db={backup}", 1)
+
+
 class Killed(BaseException):
     pass
 

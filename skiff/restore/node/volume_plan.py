@@ -25,6 +25,7 @@ from skiff.restore.node.outcome import Action, Row
 from skiff.restore.request import RestoreOptions, check_chosen_copies
 
 OLDER_FLAG = "--use-older-backups"
+_OVERWRITE_ADVICE = "which --overwrite-volumes replaces"
 #: A pool needs this much more than its volumes, for XFS and its own metadata.
 _POOL_OVERHEAD_FACTOR, _POOL_OVERHEAD_BYTES = 1.1, 256 * sized_volumes.MIB
 
@@ -200,13 +201,14 @@ def _leave(facts: Facts, step: Step, recorded: Volume | None) -> Step:
     return step.with_action(Action.LEAVE)
 
 
-def _keep(step: Step, local: LocalCopies, recorded: Volume | None) -> Step:
-    kept = step.with_action(Action.KEEP)
+def _keep(step: Step, local: LocalCopies, recorded: Volume | None, advice: str = _OVERWRITE_ADVICE) -> Step:
+    """Returns the step for a volume that gets the data on this node. `advice` applies if those are out of date."""
+    kept = step.with_action(Action.KEEP if local.is_live else Action.UNDELETE)
     if recorded is None or not step.is_taken_over:
         return kept
     if local.state.generation > recorded.record.generation and not local.state.supersededBy:
         return replace(kept, generation=local.state.generation, branch=local.state.branch, is_taken_over=True)
-    return step.missing("this node has an earlier copy of it, which --overwrite-volumes replaces")
+    return step.missing(f"this node has an earlier copy of it, {advice}")
 
 
 def _prefer_replica(facts: Facts, recorded: Volume, local: LocalCopies) -> str:
@@ -264,7 +266,8 @@ def _take(facts: Facts, step: Step, choice: Choice, local: LocalCopies) -> Step:
     has_data = local.is_live or local.deleted is not None
     description = f"{choice}{exclusions.describe_restore(chosen.excluded, has_data)}"
     if chosen.kind == Kind.TRASH or (has_data and WHOLE_VOLUME in chosen.excluded):
-        return replace(step.with_action(Action.KEEP if local.is_live else Action.UNDELETE), description=description)
+        advice = f"and its backup excludes it; after the start, {volume_records.how_to_choose(claim)}"
+        return replace(_keep(step, local, facts.recorded.get(name), advice), description=description)
     has_newer_trash = any(copy.kind == Kind.TRASH for copy in choice.newer)
     is_requested = facts.options.overwrite or facts.options.requested_copy(claim)
     if has_newer_trash and not (is_requested and facts.may_overwrite):

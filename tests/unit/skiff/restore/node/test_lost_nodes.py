@@ -17,6 +17,8 @@ from contracts import revocations, sized_volumes
 from contracts.revocations import RevocationList
 from contracts.volume_records import Replica
 from contracts.volumes import PROVISIONED_BY
+from kubelet.volumes.local_path_store import LocalPathVolumeStore
+from skiff.backup import coverage
 from skiff.commands import restore as restore_command
 from skiff.errors import CommandError
 from skiff.lifecycle import startup
@@ -191,6 +193,24 @@ def test_a_stale_copy_does_not_stand_for_the_volume_of_a_lost_node(site: LostClu
     shutil.copytree(site.file("pvc-1").parent, site.new.default_volumes / "pvc-4")
     assert "an earlier copy" in row(site.restore("--all-nodes-lost --keep-volumes", 3), "db/main")
     assert site.usable() == without("db/main")
+
+
+@pytest.mark.parametrize("copy_here", ["current", "deleted", "stale"])
+def test_an_excluded_volume_counts_as_kept_only_if_it_is_taken_over(
+    site: LostCluster, monkeypatch: pytest.MonkeyPatch, copy_here: str
+) -> None:
+    monkeypatch.setattr(coverage, "excluded_by_volume", lambda *_: {"pvc-5": (".",)})
+    site.back_up()
+    site.restore(code=3)
+    store = LocalPathVolumeStore(site.new.default_volumes)
+    (store.directory / "pvc-5/file").write_text("since")
+    if copy_here == "deleted":
+        store.delete("pvc-5", 1)
+    elif copy_here == "stale":
+        (store.copies / "pvc-5/state").unlink()
+    site.restore("--all-nodes-lost --overwrite-volumes", 3 if copy_here == "stale" else 0)
+    assert site.usable().get("far/db") == (None if copy_here == "stale" else "since")
+    assert (store.directory / "pvc-5/file").read_text() == "since"
 
 
 def test_the_images_of_control_plane_nodes_are_merged(site: LostCluster) -> None:

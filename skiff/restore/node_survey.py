@@ -28,7 +28,7 @@ from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.restic import Restic, ResticError
 from skiff.restore import restore_source
 from skiff.restore.files import host_directories, host_path_restore
-from skiff.restore.node import directory_plan, etcd_snapshot, node_restore, takeover, volume_plan
+from skiff.restore.node import directory_plan, etcd_snapshot, node_restore, snapshot_rewrite, takeover, volume_plan
 from skiff.restore.node.directory_plan import Target
 from skiff.restore.node.local_volumes import LocalVolumes
 from skiff.restore.node.node_plan import Survey
@@ -87,7 +87,7 @@ def survey(request: RestoreRequest) -> Survey:
         config, directory = settings.require(layout), storage_checks.volumes_directory(layout)
     else:
         datastore = _prepare_datastore(request, _fetch_datastore(request, facts, source))
-        objects = node_restore.read_objects(datastore, takeover.PREFIXES)
+        objects = node_restore.read_objects(datastore, (*takeover.PREFIXES, snapshot_rewrite.REVOCATIONS_KEY))
         facts = _add_datastore(facts, datastore, objects)
         config, directory = datastore.config, Path(datastore.config.volumes_dir or layout.default_volumes)
     disk = LocalVolumes(LocalPathVolumeStore(directory), config.pool_path(layout).exists())
@@ -198,8 +198,16 @@ def _add_datastore(facts: Facts, datastore: DatastorePlan, objects: Mapping[str,
     known = {own, *nodes, *(volume.node for volume in volumes.values())}
     known |= {entry.node for entry in facts.manifest.volumes if entry.is_expected} if facts.manifest else set()
     lost = _lost_nodes(facts.options, known, datastore) - {own}
+    saved_revocations = objects.get(snapshot_rewrite.REVOCATIONS_KEY, {})
+    remaining = nodes - lost - {own} - snapshot_rewrite.nodes_removed_since(saved_revocations, datastore.revoked)
+    removed = known - lost - {own} - remaining if nodes else set()  # an external datastore's nodes are unknown
     return replace(
-        facts, node=own, lost_nodes=frozenset(lost), remaining_nodes=frozenset(nodes - lost - {own}), recorded=volumes
+        facts,
+        node=own,
+        lost_nodes=frozenset(lost),
+        remaining_nodes=frozenset(remaining),
+        removed_nodes=frozenset(removed),
+        recorded=volumes,
     )
 
 

@@ -45,7 +45,10 @@ def plan(facts: Facts, targets: Mapping[str, Target], is_new_host: bool = False)
         assert entry.hostPath is not None
         step = Step(row=Row(label=entry.label, node=entry.node, action=Action.RESTORE))
         rival = next((other for other in taken if _overlap(other, entry.hostPath)), None)
-        if not facts.restores(entry.node):
+        if entry.node in facts.removed_nodes and entry.label not in facts.options.skip_volumes:
+            flag = shell_command("--lost-node", entry.node)
+            steps.append(step.missing(f"node {entry.node} had been removed; repeat this with {flag}"))
+        elif not facts.restores(entry.node):
             steps.append(step.with_action(Action.LEAVE))
         elif entry.label in facts.options.skip_volumes:
             steps.append(step.with_action(Action.SKIP))

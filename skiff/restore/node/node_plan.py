@@ -28,7 +28,7 @@ class Survey:
     has_pool: bool = False
     #: None for `skiff restore volumes`.
     datastore: DatastorePlan | None = None
-    #: Those of `takeover.PREFIXES` in the backup, by key.
+    #: Those of `takeover.PREFIXES` in the backup and its revocations, by key.
     objects: Mapping[str, Obj] = field(default_factory=dict)
     #: By the name of each host directory in the backup.
     targets: Mapping[str, directory_plan.Target] = field(default_factory=dict)

@@ -49,7 +49,7 @@ _OPERATIONS = [
     for plural in ("clusterbackups", "volumetransfers", "volumerestores", "restoreoperations", "clustermaintenances")
 ]
 _NODE_USER = "system:node:"
-_REVOCATIONS = f"/registry/configmaps/{revocations.NAMESPACE}/{revocations.NAME}"
+REVOCATIONS_KEY = f"/registry/configmaps/{revocations.NAMESPACE}/{revocations.NAME}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +112,13 @@ async def rewrite(snapshot: Path, target: RestoreTarget, now: float) -> tuple[li
     return editor.messages, editor.problems
 
 
+def nodes_removed_since(saved: Obj, revoked: RevocationList) -> set[str]:
+    """Returns the nodes that were removed after a backup. `saved` is its object at REVOCATIONS_KEY, or empty."""
+    known = RevocationList.parse(saved.get("data"))
+    later = (entry.subject for entry in revoked.entries if entry.generation > known.generation(entry.subject))
+    return {subject.removeprefix(_NODE_USER) for subject in later if subject.startswith(_NODE_USER)}
+
+
 def _concerns_deletion(value: str) -> bool:
     """Returns whether a Node's annotation requests or confirms the deletion of a volume, a copy or a snapshot."""
     return (
@@ -167,7 +174,7 @@ class _Editor:
         lost = self._target.takeover.lost_nodes
         if not (self._target.revoked.entries or lost):
             return
-        obj = await self._read(_REVOCATIONS)
+        obj = await self._read(REVOCATIONS_KEY)
         if not obj:
             obj = config_map(revocations.NAME, {})
             obj["metadata"] |= {"uid": str(uuid.uuid4()), "creationTimestamp": timestamps.format(self._now)}
@@ -178,11 +185,10 @@ class _Editor:
             for user in (_NODE_USER + name, NODE_AGENT_PREFIX + name, NODE_DNS_PREFIX + name):
                 entries.append(Revocation("user", user, max(known.generation(user) + 1, int(self._now))))
             entries += await self._remove_node(name)
-        for entry in self._target.revoked.entries:
-            if entry.subject.startswith(_NODE_USER) and entry.generation > saved.generation(entry.subject):
-                entries += await self._remove_node(entry.subject.removeprefix(_NODE_USER))
+        for name in sorted(nodes_removed_since(obj, self._target.revoked)):
+            entries += await self._remove_node(name)
         obj["data"] = RevocationList(entries).data()
-        self._write(_REVOCATIONS, obj)
+        self._write(REVOCATIONS_KEY, obj)
 
     async def _remove_node(self, name: str) -> list[Revocation]:
         """Does the rest of a `skiff node remove`, since tunnels and pods' tokens need no certificate.

@@ -61,6 +61,8 @@ class Facts:
     #: The other Nodes in the restored datastore, and its volumes by name. Both are empty unless that is restored.
     remaining_nodes: frozenset[str] = frozenset()
     recorded: Mapping[str, Volume] = field(default_factory=dict)
+    #: The nodes that had data, and are not named as lost, but that the restored datastore lacks.
+    removed_nodes: frozenset[str] = frozenset()
     local: Mapping[str, LocalCopies] = field(default_factory=dict)
     #: Whether this node belongs to the backup's cluster, and whether it runs pods.
     is_own_cluster: bool = True
@@ -196,7 +198,7 @@ def _leave(facts: Facts, step: Step, recorded: Volume | None) -> Step:
     if recorded and recorded.node in (facts.node, *facts.lost_nodes):
         choice = volume_records.how_to_choose(step.row.label)
         return step.missing(f"it moved to node {step.row.node} during the backup; once that node is back, {choice}")
-    if recorded and step.row.node not in facts.remaining_nodes and recorded.is_bound:
+    if recorded and step.row.node in facts.removed_nodes and recorded.is_bound:
         return step.missing(f"node {step.row.node} had been removed; {_restore_later(facts, step.row.label)}")
     return step.with_action(Action.LEAVE)
 

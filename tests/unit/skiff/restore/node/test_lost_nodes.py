@@ -9,12 +9,13 @@ from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from component_base import privileges
 from contracts import revocations, sized_volumes
-from contracts.revocations import RevocationList
+from contracts.revocations import Revocation, RevocationList
 from contracts.volume_records import Replica
 from contracts.volumes import PROVISIONED_BY
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
@@ -26,6 +27,7 @@ from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.operations import file_move_journal
 from skiff.operations.cluster import Volume
+from skiff.pki import revocation
 from skiff.repository import retention
 from skiff.repository.records import Record
 from skiff.restore import node_phases
@@ -361,6 +363,17 @@ def test_a_copy_cannot_be_chosen_for_what_would_not_get_it(site: LostCluster, ph
     backup = site.backups[0].id
     assert "`skiff restore directory`" in site.restore(f"--all-nodes-lost --use=w:{photos}={backup}", 1)
     assert "has no PVC far/db" in site.restore(f"--node=a --use=far/db={backup}", 1)
+
+
+def test_data_are_not_left_on_a_node_that_was_removed_after_the_backup(site: LostCluster, photos: Path) -> None:
+    site.restore("--node=a")
+    (site.new.pki / revocation.FILE).write_bytes(msgspec.json.encode([Revocation("user", "system:node:w", 5)]))
+    output = site.restore("--node=a --keep-volumes", 3)
+    for label in ("far/db", f"w:{photos}"):
+        assert row(output, label).startswith("w missing - - node w had been removed")
+    assert row(output, "db/main") == "b on its node - - -"
+    site.restore("--all-nodes-lost --keep-volumes")
+    assert site.usable() == SAVED
 
 
 class Killed(BaseException):

@@ -216,14 +216,18 @@ def _keep(step: Step, local: LocalCopies, recorded: Volume | None, advice: str =
 def _prefer_replica(facts: Facts, recorded: Volume, local: LocalCopies) -> str:
     """Returns why a backup is not taken while a replica may be newer, or "". Only the running cluster can compare."""
     replica, claim = recorded.record.replica, str(recorded.claim)
-    if replica is None or local.is_live or local.deleted or claim in facts.options.copies:
+    if local.is_live or local.deleted or claim in facts.options.copies:
         return ""
-    if replica.node not in facts.remaining_nodes and not (replica.node == facts.node and local.has_replica):
+    if local.has_replica:  # the record lacks one that was made after the backup
+        holder = facts.node
+    elif replica and replica.node in facts.remaining_nodes:
+        holder = replica.node
+    else:
         return ""
     advice = f"run `{shell_command('skiff volumes failover', recorded.node)}`"
     if recorded.node == facts.node:
         advice = volume_records.how_to_choose(claim)
-    return f"node {replica.node} has a replica, which may be newer; once that node runs in this cluster, {advice}"
+    return f"node {holder} has a replica, which may be newer; once that node runs in this cluster, {advice}"
 
 
 def _choose(facts: Facts, step: Step, entry: ManifestVolume | None, local: LocalCopies) -> Choice:

@@ -215,6 +215,16 @@ def test_an_excluded_volume_counts_as_kept_only_if_it_is_taken_over(
     assert (store.directory / "pvc-5/file").read_text() == "since"
 
 
+def test_a_replica_that_was_made_here_after_the_backup_comes_first(site: LostCluster) -> None:
+    site.back_up()
+    site.restore("--node=a")
+    (site.new.default_volumes / ".skiff-copies/pvc-5/replica.0.4000000000000").mkdir(parents=True)
+    assert "node a has a replica" in row(site.restore("--all-nodes-lost --keep-volumes", 3), "far/db")
+    assert site.usable() == without("far/db")
+    site.restore(f"--all-nodes-lost --keep-volumes --use=far/db={site.backups[0].id}")
+    assert site.usable() == SAVED
+
+
 def test_the_images_of_control_plane_nodes_are_merged(site: LostCluster) -> None:
     site.back_up()
     for node, names in (("a", ["both"]), ("b", ["both", "only-b"]), ("w", ["forged"])):

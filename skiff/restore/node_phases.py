@@ -199,15 +199,18 @@ def _download_volumes(request: RestoreRequest, plan: NodePlan, progress: Progres
 def _download_volume(request: RestoreRequest, plan: NodePlan, step: Step) -> Download:
     if step.backup is None or step.entry is None:
         return Download(step, step.row)
+    request.report(f"restoring PVC {step.row.label} ({local_volumes.saved_data(step)})")
+    return _disk(plan).download(node_survey.open_restic(request, step.backup, step.entry.node), step)
+
+
+def _plan_volume_moves(plan: NodePlan, step: Step) -> list[Move]:
     facts, datastore, time, proof = plan.survey.facts, plan.survey.datastore, step.row.time, ""
     if datastore and step.backup is facts.manifest:
         # Volumes are read after the datastore, so the replicas in its records are older.
         time = max(time, datastore.backup.summary.time)
     if step.is_taken_over:
         proof = generation_proof(facts.recorded[step.row.volume].uid, facts.node, step.generation)
-    request.report(f"restoring PVC {step.row.label} ({local_volumes.saved_data(step)})")
-    restic = node_survey.open_restic(request, step.backup, step.entry.node)
-    return _disk(plan).download(restic, step, time, proof, keeps_record=datastore is None)
+    return _disk(plan).plan_moves(step, time, proof, keeps_record=datastore is None)
 
 
 def _download_images(request: RestoreRequest, plan: NodePlan, progress: Progress) -> Progress:
@@ -299,7 +302,7 @@ def _read_records(request: RestoreRequest, _plan: NodePlan, progress: Progress) 
 def _stop_node(request: RestoreRequest, plan: NodePlan, progress: Progress) -> Progress:
     request.backups.unregister()  # all is downloaded, and the API may stop with this node
     local = plan.survey.facts.local
-    overwrites = any(download.moves and local[download.row.volume].is_live for download in progress.downloads)
+    overwrites = any(download.is_staged and local[download.row.volume].is_live for download in progress.downloads)
     if node_state.has_run(request.layout) and (plan.datastore or overwrites):
         teardown.stop_node(request.layout, request.report)
     return progress
@@ -307,12 +310,17 @@ def _stop_node(request: RestoreRequest, plan: NodePlan, progress: Progress) -> P
 
 def _replace(request: RestoreRequest, plan: NodePlan, progress: Progress) -> Progress:
     layout, disk, datastore, facts = request.layout, _disk(plan), plan.datastore, plan.survey.facts
-    downloads = disk.drop_failed_groups([disk.add_excluded(download) for download in progress.downloads])
+    # The node has run during the downloads, and may have deleted, received or given away a volume.
+    with_excluded = [disk.add_excluded(download) for download in progress.downloads]
+    downloads = disk.drop_failed_groups(
+        [disk.drop_if_overtaken(download, facts.local[download.row.volume]) for download in with_excluded]
+    )
     for earlier, download in zip(progress.downloads, downloads, strict=True):
-        if download.step.is_taken_over and earlier.moves and not download.moves:  # the new datastore counts on it
+        if download.step.is_taken_over and earlier.is_staged and not download.is_staged:  # the datastore needs it
             raise CommandError(f"nothing was replaced, since {download.row.describe_problem()}; see --skip-volume")
     progress = replace(progress, downloads=downloads)
-    moves = [*(move for download in downloads for move in download.moves), *progress.image_moves]
+    moves = [move for download in downloads if download.is_staged for move in _plan_volume_moves(plan, download.step)]
+    moves += progress.image_moves
     if datastore:
         datastore_moves, messages = node_restore.plan_file_moves(datastore, layout)
         moves += datastore_moves
@@ -330,7 +338,7 @@ def _replace(request: RestoreRequest, plan: NodePlan, progress: Progress) -> Pro
         journal = file_move_journal.begin(layout, RESTORE_COMMAND, subject, moves, summary, progress.outcome.problems)
         failpoint("restore_with_journal")
         complete(layout, journal)
-    if any(download.moves and download.step.overwrites for download in downloads):
+    if any(download.is_staged and download.step.overwrites for download in downloads):
         request.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes local`")
     return progress
 

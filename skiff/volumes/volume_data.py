@@ -83,32 +83,40 @@ def new_repair_id(consistency: Consistency) -> str:
     return secrets.token_hex(4) if is_held_after_restore(consistency) else ""
 
 
-def download(
-    restic: Restic,
+def download(restic: Restic, volume: VolumeBackup, name: str, staging: Path) -> str:
+    """Downloads a volume into `staging`. Raises CommandError or OSError, and then leaves nothing there.
+
+    Returns what the download lacks. An incomplete one never replaces existing data.
+    """
+    copies = VolumeCopies(LocalPathVolumeStore(staging.parent), name)
+    reject_mount_points([copies.live])
+    copies.state()  # if it is damaged, `plan_moves` would fail only once the node has stopped
+    try:
+        unreadable = extract(restic, volume, name, staging, shutil.disk_usage(staging).free)
+        if unreadable and os.path.lexists(copies.live):
+            raise CommandError(f"its present data stay, since {describe_unreadable(unreadable)}")
+    except (CommandError, OSError):
+        file_move_journal.remove(staging / name)
+        raise
+    return describe_unreadable(unreadable) if unreadable else ""
+
+
+def plan_moves(
     backup: NodeBackup,
     name: str,
     staging: Path,
     keeps_record: bool = False,
     branch: Branch | None = None,
     proof: str = "",
-) -> tuple[list[Move], str]:
-    """Downloads a volume into `staging`. Raises CommandError or OSError, and then leaves nothing there.
+) -> list[Move]:
+    """Returns the moves that put a volume's current data in the trash and its download in their place. Raises OSError.
 
-    Returns the moves that put its current data in the trash and the download in their place, and what the download
-    lacks. An incomplete one never replaces existing data.
+    They fit the disk as it is now, so a running kubelet must not get the time to change the volume.
     `keeps_record` says that its PersistentVolume is not restored, so its generation must not go back.
     `branch` is the one that the volume begins with these data. With a `proof`, this node takes it over from another.
     """
     volumes = LocalPathVolumeStore(staging.parent)
     target = volumes.directory / name
-    reject_mount_points([target])
-    try:
-        unreadable = extract(restic, backup.volume(name), name, staging, shutil.disk_usage(staging).free)
-        if unreadable and os.path.lexists(target):
-            raise CommandError(f"its present data stay, since {describe_unreadable(unreadable)}")
-    except (CommandError, OSError):
-        file_move_journal.remove(staging / name)
-        raise
     moves = [(staging / name, target)]
     repair_id = new_repair_id(backup.volume(name).consistency)
     if os.path.lexists(target):
@@ -120,7 +128,7 @@ def download(
     copies = VolumeCopies(volumes, name)
     state = _restored_state(copies, backup, keeps_record, proof)
     moves[-1:-1] = _stage_state(copies, replace(state, repairId=repair_id, branch=branch), staging)
-    return moves, describe_unreadable(unreadable) if unreadable else ""
+    return moves
 
 
 def keep_excluded(store: LocalPathVolumeStore, name: str, restored: Path, excluded: Sequence[str]) -> None:

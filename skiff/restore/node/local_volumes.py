@@ -27,11 +27,12 @@ from skiff.volumes import volume_data
 
 @dataclass(frozen=True)
 class Download:
-    """A step's result so far, and the moves that put its data into place."""
+    """A step's result so far."""
 
     step: Step
     row: Row
-    moves: Sequence[Move] = ()
+    #: Whether its data are in the staging directory, and are to be moved into place.
+    is_staged: bool = False
 
 
 @dataclass(frozen=True)
@@ -71,18 +72,14 @@ class LocalVolumes:
         usage = shutil.disk_usage(next(filter(Path.exists, (self.store.directory, *self.store.directory.parents))))
         return int(usage.free - min(MIN_FREE_FRACTION * usage.total, usage.free / 2))
 
-    def download(self, restic: Restic, step: Step, time: float, proof: str, keeps_record: bool) -> Download:
-        """Downloads a volume into the staging directory. Raises CommandError only if the repository is unavailable.
-
-        Replicas from before `time` are older than its data. For the other arguments, see `volume_data.download`.
-        """
+    def download(self, restic: Restic, step: Step) -> Download:
+        """Downloads a volume into the staging directory. Raises CommandError only if the repository is unavailable."""
         name, saved = step.row.volume, saved_data(step)
-        source = NodeBackup(node="", cluster_id="", time=time, volumes={name: step.row.label}, stored={name: saved})
         staging, link = self.store.directory / volume_data.STAGING, self.store.directory / name
         try:
             if self.store.image_of(link) and not self.has_data(link):
                 self.store.delete(name, SystemClock().now(), REPLACED)
-            moves, lacking = volume_data.download(restic, source, name, staging, keeps_record, step.branch, proof)
+            lacking = volume_data.download(restic, saved, name, staging)
         except (CommandError, OSError) as error:
             restic.snapshots()
             return Download(step, step.row.missing(f"{error}{step.alternative}"))
@@ -95,12 +92,28 @@ class LocalVolumes:
             flaws.append(f"is marked {saved.flaw} in this backup{step.alternative}")
         if saved.consistency != Consistency.CONSISTENT:
             flaws.append(f"is on hold: {describe_repair(step.row.label)}")
-        return Download(step, replace(step.row, problem=". It ".join(flaws)), moves)
+        return Download(step, replace(step.row, problem=". It ".join(flaws)), is_staged=True)
+
+    def drop_if_overtaken(self, download: Download, before: LocalCopies) -> Download:
+        """Keeps the data that a volume has got since the plan, to whose loss the owner has not agreed."""
+        if download.is_staged and not before.is_live and self.has_data(self.store.directory / download.row.volume):
+            return Download(download.step, download.row.missing("it has got data during the download; run this again"))
+        return download
+
+    def plan_moves(self, step: Step, time: float, proof: str, keeps_record: bool) -> list[Move]:
+        """Returns the moves that put a download into place.
+
+        Replicas from before `time` are older than its data. For the other arguments, see `volume_data.plan_moves`.
+        """
+        name, saved = step.row.volume, saved_data(step)
+        source = NodeBackup(node="", cluster_id="", time=time, volumes={name: step.row.label}, stored={name: saved})
+        staging = self.store.directory / volume_data.STAGING
+        return volume_data.plan_moves(source, name, staging, keeps_record, step.branch, proof)
 
     def add_excluded(self, download: Download) -> Download:
         """Copies the present excluded directories into a download. The volume's pods must have stopped."""
         name, entry = download.row.volume, download.step.entry
-        if download.moves and entry and entry.excluded:
+        if download.is_staged and entry and entry.excluded:
             try:
                 volume_data.keep_excluded(
                     self.store, name, self.store.directory / volume_data.STAGING / name, entry.excluded
@@ -111,10 +124,10 @@ class LocalVolumes:
 
     def drop_failed_groups(self, downloads: Sequence[Download]) -> tuple[Download, ...]:
         """Keeps the present data of a volume if another volume of its pod has failed."""
-        failed = {each.step.entry.group for each in downloads if each.step.entry and not each.moves} - {""}
+        failed = {each.step.entry.group for each in downloads if each.step.entry and not each.is_staged} - {""}
         result = []
         for each in downloads:
-            is_affected = each.moves and each.step.entry and each.step.entry.group in failed
+            is_affected = each.is_staged and each.step.entry and each.step.entry.group in failed
             if is_affected and os.path.lexists(self.store.directory / each.row.volume):
                 problem = "keeps its present data, since another volume of its pod is not restored"
                 result.append(Download(each.step, replace(each.row.missing(""), action=Action.KEEP, problem=problem)))

@@ -132,7 +132,8 @@ async def test_a_restore_without_the_api_holds_from_its_first_moment(fake: FakeC
     backup = NodeBackup(node="a", cluster_id="", time=1, stored={"pvc-1": VolumeBackup(snapshot="2")})
     for _ in range(2):  # a release does not apply to the next restore
         with volume_data.staging_directory(copies.live.parent, fake.layout) as staging:
-            for move in volume_data.download(Mock(), backup, "pvc-1", staging)[0]:
+            volume_data.download(Mock(), backup.volume("pvc-1"), "pvc-1", staging)
+            for move in volume_data.plan_moves(backup, "pvc-1", staging):
                 file_move_journal.move(*move)
                 assert not (copies.is_live() and can_mount(fake))
         with pytest.raises(CommandError, match="not marked consistent"):

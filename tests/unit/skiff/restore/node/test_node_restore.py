@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from contracts.backup_manifests import ManifestVolume
 from contracts.storage_operations import HostPath
+from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from skiff.backup import host_paths
 from skiff.errors import CommandError
 from skiff.lifecycle import teardown
@@ -72,6 +73,22 @@ def test_the_node_stops_before_anything_is_replaced(node: Node, flags: dict[str,
     shutil.rmtree(node.file("pvc-1").parent)
     assert node.restore(**flags) == []
     assert (node.stops, node.read()[0]) == ([[None, "new", "new"]] * stops, "saved")
+
+
+def test_a_volume_that_is_deleted_during_the_download_is_restored(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = LocalPathVolumeStore(node.layout.default_volumes)
+    monkeypatch.setattr(teardown, "stop_node", lambda *_: store.delete("pvc-1", 1))
+    assert node.restore() == []
+    assert node.read() == ["saved"] * 3
+
+
+def test_a_volume_that_appears_during_the_download_keeps_its_data(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    live = node.file("pvc-1").parent
+    elsewhere = live.rename(node.directory / "elsewhere")
+    monkeypatch.setattr(teardown, "stop_node", lambda *_: elsewhere.rename(live))
+    [problem] = node.restore()
+    assert "it has got data during the download" in problem
+    assert node.read() == ["new", "saved", "saved"]
 
 
 def test_a_restore_of_only_volumes_names_the_host_directories(node: Node) -> None:

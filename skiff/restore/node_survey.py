@@ -3,7 +3,7 @@
 Functions raise CommandError or OSError.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,10 +12,10 @@ import msgspec
 from apimachinery import Obj, timestamps
 from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest, ManifestVolume
-from contracts.storage_operations import HostPath
+from contracts.storage_operations import HostPath, ScheduleSpec
 from etcd_raft.entry import is_snapshot
 from kubelet.volumes.local_path_store import LocalPathVolumeStore, is_local_path_volume
-from skiff.backup import unpacking
+from skiff.backup import host_paths, unpacking
 from skiff.backup.unpacking import UnpackedBackup
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
@@ -132,16 +132,29 @@ def describe_backup(request: RestoreRequest, manifest: Manifest, source: str) ->
     known = credentials.repositories(layout)
     inherits = not (known or request.options.volumes_only) and had_schedule(own)
     flags = f"--repository={manifest.repository}", "--password-file=FILE"
+    is_own_cluster = manifest.clusterId == node_state.load(layout).cluster_id
+    schedules = [entry.spec for entry in credentials.load(layout).values()] if is_own_cluster else []
     return Facts(
         options=request.options,
         manifest=manifest,
         backups=own,
         node=source,
-        is_own_cluster=manifest.clusterId == node_state.load(layout).cluster_id,
+        scheduled_directories=_scheduled_directories(schedules),
+        is_own_cluster=is_own_cluster,
         other_worker=_other_worker(layout, manifest, source),
         last_sequence=max(repository_check.last_sequence(layout), *sequences),
         repository_flags=() if inherits or manifest.repository in known else flags,
     )
+
+
+def _scheduled_directories(schedules: Iterable[ScheduleSpec]) -> list[host_paths.Directory]:
+    directories = []
+    for spec in (spec for spec in schedules if not spec.suspend):
+        try:
+            directories += host_paths.included(spec.hostPaths)
+        except CommandError:  # one schedule's invalid exclusions must not prevent a restore
+            directories += [host_paths.Directory(entry) for entry in spec.hostPaths if not entry.exclude]
+    return directories
 
 
 def had_schedule(backups: Sequence[Manifest]) -> bool:
@@ -194,9 +207,12 @@ def _add_datastore(facts: Facts, datastore: DatastorePlan, objects: Mapping[str,
     nodes = {body["metadata"]["name"] for key, body in objects.items() if key.startswith(takeover.NODES)}
     bodies = [body for key, body in objects.items() if key.startswith(takeover.VOLUMES)]
     volumes = {volume.name: volume for volume in map(Volume, filter(is_local_path_volume, bodies))}
+    specs = [body["spec"] for key, body in objects.items() if key.startswith(takeover.SCHEDULES)]
+    scheduled = _scheduled_directories(msgspec.convert(specs, list[ScheduleSpec]))
     # A node that was removed before the backup may have left volumes behind.
     known = {own, *nodes, *(volume.node for volume in volumes.values())}
     known |= {entry.node for entry in facts.manifest.volumes if entry.is_expected} if facts.manifest else set()
+    known |= {directory.location.node for directory in scheduled}
     lost = _lost_nodes(facts.options, known, datastore) - {own}
     saved_revocations = objects.get(snapshot_rewrite.REVOCATIONS_KEY, {})
     remaining = nodes - lost - {own} - snapshot_rewrite.nodes_removed_since(saved_revocations, datastore.revoked)
@@ -208,6 +224,7 @@ def _add_datastore(facts: Facts, datastore: DatastorePlan, objects: Mapping[str,
         remaining_nodes=frozenset(remaining),
         removed_nodes=frozenset(removed),
         recorded=volumes,
+        scheduled_directories=scheduled,
     )
 
 

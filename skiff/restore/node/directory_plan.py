@@ -14,6 +14,7 @@ from component_base.suggested_commands import shell_command
 from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath
 from skiff.backup import exclusions
+from skiff.backup.host_paths import Directory
 from skiff.restore.node.outcome import Action, Row
 from skiff.restore.node.volume_plan import OLDER_FLAG, Facts, Step
 
@@ -31,10 +32,20 @@ class Target:
 
 def entries(facts: Facts) -> list[ManifestVolume]:
     """Returns the directories that the plan is about, this node's first."""
-    found = [entry for entry in facts.manifest.volumes if entry.hostPath] if facts.manifest else []
+    if facts.manifest is None:
+        return []
+    found = [entry for entry in facts.manifest.volumes if entry.hostPath]
+    for directory in sorted(facts.scheduled_directories, key=lambda directory: directory.location.path):
+        if not any(_includes(entry, directory.location) for entry in found):
+            found.append(msgspec.structs.replace(directory.describe(), excluded=directory.excluded))
     if not facts.replaces_datastore:
         return [entry for entry in found if entry.node == facts.node and not facts.options.namespace]
     return sorted(found, key=lambda entry: entry.node != facts.node)
+
+
+def _includes(entry: ManifestVolume, location: HostPath) -> bool:
+    assert entry.hostPath is not None
+    return entry.node == location.node and Directory(entry.hostPath, entry.excluded).contains(location.path)
 
 
 def plan(facts: Facts, targets: Mapping[str, Target], is_new_host: bool = False) -> tuple[Step, ...]:
@@ -88,6 +99,8 @@ def _plan_directory(facts: Facts, step: Step, entry: ManifestVolume, target: Tar
         return step.missing(f"{target.obstacle}; before its pods start, fix that and run `{command}`")
     if target.has_files:  # such as those of a fresh checkout
         return step.missing(f"this host has other files there; before its pods start, run `{command}`")
+    if is_older and (inner := _find_inner(facts, entry)):
+        return step.missing(f"only an older backup has it, with {inner} in it; before its pods start, run `{command}`")
     if entry.empty and not facts.replaces_datastore:
         return step.with_action(Action.KEEP, note="it was empty")
     if is_older and not (facts.may_use_older and facts.replaces_datastore):
@@ -117,6 +130,14 @@ def _keep(facts: Facts, step: Step, entry: ManifestVolume) -> Step:
         command = _command(facts, entry, facts.manifest)
         return step.with_action(Action.KEEP, problem=f"keeps its present files; `{command}` replaces them")
     return step.with_action(Action.KEEP, note="`skiff restore directory` replaces its present files")
+
+
+def _find_inner(facts: Facts, older: ManifestVolume) -> HostPath | None:
+    """Returns a directory of the selected backup whose files an older backup of its parent would replace."""
+    for entry in entries(facts):
+        if entry.hostPath and entry.snapshot and entry.name != older.name and _includes(older, entry.hostPath):
+            return entry.hostPath
+    return None
 
 
 def _last_with_files(backups: Sequence[Manifest], name: str) -> tuple[Manifest, ManifestVolume] | None:

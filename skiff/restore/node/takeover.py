@@ -27,7 +27,7 @@ from skiff.restore.namespace import pinned_workloads
 from skiff.volumes.transfer import MAX_HISTORY
 
 NODES, VOLUMES = "/registry/minions/", "/registry/persistentvolumes/"
-_PODS, _SCHEDULES = "/registry/pods/", f"/registry/{GROUP}/clusterbackupschedules/"
+_PODS, SCHEDULES = "/registry/pods/", f"/registry/{GROUP}/clusterbackupschedules/"
 #: By the prefix of its keys, each resource that has a pod spec. A DaemonSet's pod ends with its node.
 _WORKLOADS = {
     **{f"/registry/{name}/": name for name in ("deployments", "replicasets", "statefulsets", "cronjobs", "jobs")},
@@ -37,7 +37,7 @@ _WORKLOADS = {
 #: A pod has a ReplicaSet and a Deployment, or a Job and a CronJob.
 _MAX_OWNERS = 2
 #: Prefixes of the datastore's keys: the objects that `apply` needs.
-PREFIXES = NODES, VOLUMES, _SCHEDULES, *_WORKLOADS
+PREFIXES = NODES, VOLUMES, SCHEDULES, *_WORKLOADS
 
 
 @dataclass(frozen=True)
@@ -240,7 +240,7 @@ class _Editor:
 
     def move_schedules(self) -> None:
         """Has the restored directories backed up here. The others stay listed, so that their last backups are kept."""
-        for schedule in _below(self._objects, _SCHEDULES).values():
+        for schedule in _below(self._objects, SCHEDULES).values():
             entries = schedule["spec"].get("hostPaths") or []
             before = msgspec.convert(entries, list[HostPath])
             restored = [found.location for found in self._takeover.directories]

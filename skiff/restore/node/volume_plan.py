@@ -17,6 +17,7 @@ from contracts.backup_manifests import WHOLE_VOLUME, Manifest, ManifestVolume
 from contracts.volume_records import Branch, DiskState, Hold
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup import exclusions
+from skiff.backup.host_paths import Directory
 from skiff.errors import CommandError
 from skiff.operations.cluster import Volume
 from skiff.repository import branches, recovery_choice
@@ -63,6 +64,8 @@ class Facts:
     recorded: Mapping[str, Volume] = field(default_factory=dict)
     #: The nodes that had data, and are not named as lost, but that the restored datastore lacks.
     removed_nodes: frozenset[str] = frozenset()
+    #: The host directories of all schedules. A backup has only those of its own.
+    scheduled_directories: Sequence[Directory] = ()
     local: Mapping[str, LocalCopies] = field(default_factory=dict)
     #: Whether this node belongs to the backup's cluster, and whether it runs pods.
     is_own_cluster: bool = True
@@ -140,6 +143,7 @@ def plan(facts: Facts) -> tuple[Step, ...]:
     labels = {step.row.label for step in steps}
     labels |= {entry.label for entry in facts.manifest.volumes if entry.node == facts.node} if facts.manifest else set()
     labels |= {entry.label for entry in facts.manifest.volumes if entry.hostPath} if facts.manifest else set()
+    labels |= {str(directory.location) for directory in facts.scheduled_directories}
     if unknown := set(facts.options.skip_volumes) - labels:
         raise CommandError(f"--skip-volume: this restore has no PVC {min(unknown)}; pass NAMESPACE/NAME")
     check_chosen_copies(facts.options, {step.row.label for step in steps if facts.restores(step.row.node)})

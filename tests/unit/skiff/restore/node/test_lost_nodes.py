@@ -1,5 +1,6 @@
 """One restore brings back the data of all lost nodes, and accounts for every volume and host directory."""
 
+import asyncio
 import copy
 import itertools
 import json
@@ -16,10 +17,11 @@ from msgspec.structs import replace
 from component_base import privileges
 from contracts import revocations, sized_volumes
 from contracts.revocations import Revocation, RevocationList
+from contracts.storage_operations import SCHEDULES, BackupSpec
 from contracts.volume_records import Replica
 from contracts.volumes import PROVISIONED_BY
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
-from skiff.backup import coverage
+from skiff.backup import cluster_backup, coverage
 from skiff.commands import restore as restore_command
 from skiff.errors import CommandError
 from skiff.lifecycle import startup
@@ -384,6 +386,32 @@ def test_data_are_not_left_on_a_node_that_was_removed_after_the_backup(site: Los
     assert row(output, "db/main") == "b on its node - - -"
     site.restore("--all-nodes-lost --keep-volumes")
     assert site.usable() == SAVED
+
+
+def back_up_by_another_schedule(site: LostCluster, *directories: Path) -> None:
+    spec = site.schedule["spec"] | {"hostPaths": [{"node": "w", "path": str(path)} for path in directories]}
+    site.api.add(SCHEDULES, site.schedule | {"metadata": {"name": "offsite"}, "spec": spec})
+    assert asyncio.run(cluster_backup.start(site.cluster, BackupSpec(schedule="offsite", scheduled=True))) == []
+
+
+def test_a_directory_that_only_another_schedule_includes_is_accounted_for(site: LostCluster, photos: Path) -> None:
+    back_up_by_another_schedule(site)
+    assert "--use-older-backups" in row(site.restore(code=3), f"w:{photos}")
+    assert "skipped" in row(
+        site.restore(f"--node=a --lost-node=w --keep-volumes --skip-volume=w:{photos}", 3), f"w:{photos}"
+    )
+    site.restore("--all-nodes-lost --keep-volumes --use-older-backups")
+    assert sorted(os.listdir(photos)) == ["1", "2"]
+
+
+def test_an_older_backup_of_a_parent_does_not_replace_a_newer_directory(site: LostCluster, photos: Path) -> None:
+    (photos / "raw").mkdir(parents=True)
+    (photos / "raw/3").touch()
+    back_up_by_another_schedule(site, photos / "raw")
+    shutil.rmtree(photos)
+    output = site.restore("--all-nodes-lost --use-older-backups", 3)
+    assert f"with w:{photos}/raw in it" in row(output, f"w:{photos}")
+    assert (photos / "raw/3").exists()
 
 
 class Killed(BaseException):

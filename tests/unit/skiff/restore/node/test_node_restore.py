@@ -101,6 +101,14 @@ def test_a_restore_of_only_volumes_names_the_host_directories(node: Node) -> Non
     assert any(text.startswith("a:/kept keeps its present data") for text in node.reports)
 
 
+def test_a_restore_of_only_volumes_names_the_directories_of_other_schedules(node: Node) -> None:
+    [entry] = credentials.load(node.layout).values()
+    spec = replace(entry.spec, hostPaths=(HostPath(node="a", path="/photos"),))
+    credentials.save(node.layout, "other", replace(entry, spec=spec))
+    [problem] = node.restore(volumes_only=True)
+    assert problem.startswith("a:/photos is not restored")
+
+
 @pytest.mark.parametrize("overwrite", [False, True])
 @pytest.mark.parametrize("is_new_host", [False, True])
 def test_the_files_of_a_host_directory_are_never_replaced(node: Node, is_new_host: bool, overwrite: bool) -> None:

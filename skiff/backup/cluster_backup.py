@@ -199,7 +199,7 @@ class _Backup:
             return []
         cluster = self._cluster
         pods, claims, volumes = await cluster.pods(), await cluster.items(CLAIMS), await cluster.items(VOLUMES)
-        specs = [found.spec for found in (await schedule.read_all(cluster)).values() if not found.spec.suspend]
+        specs = {name: each.spec for name, each in (await schedule.read_all(cluster)).items() if not each.spec.suspend}
         return [*coverage.unsaved(pods, claims, volumes, specs), *coverage.ignored_annotations(pods, claims)]
 
     async def _retry_nodes(self) -> None:

@@ -116,14 +116,14 @@ def _host_source(volume: Obj) -> Obj | None:
 
 
 def unsaved(
-    pods: Sequence[Obj], claims: Sequence[Obj], volumes: Sequence[Obj], schedules: Sequence[ScheduleSpec]
+    pods: Sequence[Obj], claims: Sequence[Obj], volumes: Sequence[Obj], schedules: Mapping[str, ScheduleSpec]
 ) -> list[Remark]:
     """Names each volume that an application can write to, unless its owner has included or excluded it.
 
     Finished pods count, since those of a CronJob are mostly finished. So do PVCs that no pod uses at the moment.
+    `schedules` are by name. Each of their repositories needs a host directory, since it may be the only one left.
     """
     foreign, remarks = by_claim(volumes), dict[object, Remark]()
-    decided = [entry for spec in schedules for entry in spec.hostPaths]
     excluded = {_key(claim) for claim in claims if _is_excluded(claim)}
     found = []
     for pod in filter(lambda pod: pod["spec"].get("nodeName"), pods):
@@ -136,20 +136,35 @@ def unsaved(
             path = field(_host_source(foreign[claim]), "path", "").rstrip("/")
             found.append((claim.partition("/")[0], _only_node(foreign[claim]), Mount("", True, path, claim)))
     for namespace, node, mount in found:
-        is_decided = any(node in ("", entry.node) and entry.contains(mount.host_path) for entry in decided)
-        if mount.is_writable and not is_decided and mount.claim not in excluded:
+        if mount.is_writable and mount.claim not in excluded:
             place = (node, mount.host_path) if mount.host_path else mount.claim or (namespace, mount.description)
-            remarks.setdefault(place, _describe(namespace, node or "NODE", mount))
+            for schedule in _schedules_lacking(node, mount.host_path, schedules):
+                remarks.setdefault((place, schedule), _describe(namespace, node or "NODE", mount, schedule))
     return sorted(remarks.values(), key=str)
 
 
-def _describe(namespace: str, node: str, mount: Mount) -> Remark:
+def _schedules_lacking(node: str, path: str, schedules: Mapping[str, ScheduleSpec]) -> list[str | None]:
+    """Returns the schedules whose repositories lack a path that nobody has excluded; [None] if all lack it."""
+    repositories = set()
+    for spec in schedules.values():
+        for entry in spec.hostPaths:
+            if node in ("", entry.node) and entry.contains(path):
+                if entry.exclude:
+                    return []
+                repositories.add(spec.repository)
+    if not repositories:
+        return [None]
+    return [name for name, spec in schedules.items() if spec.repository not in repositories]
+
+
+def _describe(namespace: str, node: str, mount: Mount, schedule: str | None) -> Remark:
     title = f"PVC {mount.claim}" if mount.claim else f"the {mount.description} in namespace {namespace}"
     if mount.host_path:
         user = title if mount.claim else f"namespace {namespace}"
         title = f"{node}:{mount.host_path} ({user})"
         directory = posixpath.dirname(mount.host_path) if mount.is_file else mount.host_path
-        command = shell_command("skiff backup schedule set --include-path", f"{node}:{directory}"[:300])
+        selection = ("--name", schedule) if schedule else ()
+        command = shell_command("skiff backup schedule set", *selection, "--include-path", f"{node}:{directory}"[:300])
         hint = f"`{command}` includes it, and --exclude-path says that it needs no backup"
     elif mount.claim:
         command = shell_command("kubectl annotate pvc -n", *mount.claim.split("/"), f"{exclusions.EXCLUDE}=true")
@@ -157,7 +172,8 @@ def _describe(namespace: str, node: str, mount: Mount) -> Remark:
     else:
         hint = f"back it up by other means, and give its pod template the annotation {EXCLUDE_VOLUMES}: {mount.volume}"
     claim = mount.claim.partition("/")[2]
-    return Remark(namespace, escape_control_chars(f"{title[:400]} is not backed up"), hint, claim)
+    scope = f" by schedule {schedule}" if schedule else ""
+    return Remark(namespace, escape_control_chars(f"{title[:400]} is not backed up{scope}"), hint, claim)
 
 
 def _only_node(volume: Obj) -> str:

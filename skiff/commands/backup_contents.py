@@ -37,6 +37,6 @@ async def print_backup_contents(cluster: Cluster) -> None:
                 directories.append((str(entry), name, "excluded" if entry.exclude else age))
         click.echo()
         print_table([("HOST-PATH", "SCHEDULE", "BACKED-UP"), *sorted(directories)])
-    unsaved = coverage.unsaved(pods, claims, volumes, list(active.values()))
+    unsaved = coverage.unsaved(pods, claims, volumes, active)
     for remark in (*unsaved, *coverage.ignored_annotations(pods, claims)):
         click.echo(remark, err=True)

@@ -22,7 +22,7 @@ def evaluate_left_out(
     pods: Sequence[Obj], claims: Sequence[Obj], volumes: Sequence[Obj], schedules: Sequence[ClusterBackupSchedule]
 ) -> Iterator[Finding]:
     """Yields a warning for each place where pods write that is neither backed up nor excluded."""
-    active = [schedule.spec for schedule in schedules if not schedule.spec.suspend]
+    active = {schedule.metadata.name: schedule.spec for schedule in schedules if not schedule.spec.suspend}
     unsaved = coverage.unsaved(pods, claims, volumes, active)
     if not active:
         if unsaved:

@@ -44,28 +44,37 @@ def schedule(path: str, exclude: bool = False) -> ScheduleSpec:
 @pytest.mark.parametrize("path", ["/srv/db", "/etc/pihole", "/var/lib/postgresql", "/library", "/run/media/u/disk"])
 def test_a_directory_is_named_once_until_it_is_included_or_excluded(path: str) -> None:
     pods = [pod(host(path)), pod(host(f"{path}/"))]
-    [remark] = coverage.unsaved(pods, [], [], [schedule(path[:-1]), schedule(f"{path}/part")])
+    [remark] = coverage.unsaved(pods, [], [], {"a": schedule(path[:-1]), "b": schedule(f"{path}/part")})
     assert f"--include-path a:{path}`" in remark.hint
     for exclude in (False, True):
-        assert not coverage.unsaved(pods, [], [], [schedule(path, exclude)])
-    assert coverage.unsaved([pod(host(path), node="b")], [], [], [schedule(path)])
+        assert not coverage.unsaved(pods, [], [], {"a": schedule(path, exclude)})
+    assert coverage.unsaved([pod(host(path), node="b")], [], [], {"a": schedule(path)})
+
+
+def test_a_directory_is_named_for_each_repository_that_lacks_it() -> None:
+    pods, offsite = [pod(host("/srv/db"))], ScheduleSpec(repository="far", keep=1)
+    schedules = {"default": schedule("/srv"), "hourly": ScheduleSpec(repository="r", keep=1), "offsite": offsite}
+    [remark] = coverage.unsaved(pods, [], [], schedules)
+    assert remark.text.endswith("is not backed up by schedule offsite")
+    assert "set --name offsite --include-path a:/srv/db`" in remark.hint
+    assert not coverage.unsaved(pods, [], [], schedules | {"hourly": schedule("/srv/db", exclude=True)})
 
 
 def test_what_holds_no_data_of_an_application_is_ignored() -> None:
     paths = "/", "/dev/dri", "/var/run/dbus", "/srv/app.sock", "/etc/localtime", "/var/lib/kubelet/plugins", "/proc"
     pods = [*(pod(host(path)) for path in paths), pod(host("/srv/x", type="Socket")), pod({"emptyDir": {}})]
-    assert not coverage.unsaved([*pods, pod(host("/srv"), readOnly=True)], [], [], [])
+    assert not coverage.unsaved([*pods, pod(host("/srv"), readOnly=True)], [], [], {})
 
 
 def test_other_volumes_are_named_until_their_owner_excludes_them() -> None:
     nfs = {"nfs": {"server": "nas", "path": "/photos"}}
-    assert "nas:/photos" in coverage.unsaved([pod(nfs)], [], [], [])[0].text
-    assert not coverage.unsaved([pod(nfs, {coverage.EXCLUDE_VOLUMES: "x, v"})], [], [], [])
+    assert "nas:/photos" in coverage.unsaved([pod(nfs)], [], [], {})[0].text
+    assert not coverage.unsaved([pod(nfs, {coverage.EXCLUDE_VOLUMES: "x, v"})], [], [], {})
     for pods in ([], [pod(USES_CLAIM)] * 2):
-        [remark] = coverage.unsaved(pods, [claim({})], [volume(nfs)], [schedule("/photos")])
+        [remark] = coverage.unsaved(pods, [claim({})], [volume(nfs)], {"a": schedule("/photos")})
         assert remark.text == "PVC shop/data is not backed up"
-        assert not coverage.unsaved(pods, [claim({exclusions.EXCLUDE: "true"})], [volume(nfs)], [])
-        assert not coverage.unsaved(pods, [], [volume({"local": {"path": "/ssd/db"}})], [schedule("/ssd")])
+        assert not coverage.unsaved(pods, [claim({exclusions.EXCLUDE: "true"})], [volume(nfs)], {})
+        assert not coverage.unsaved(pods, [], [volume({"local": {"path": "/ssd/db"}})], {"a": schedule("/ssd")})
 
 
 def test_a_directory_is_written_through_its_parents_its_parts_and_local_volumes() -> None:

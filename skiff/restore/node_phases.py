@@ -251,10 +251,10 @@ def _restore_group(request: RestoreRequest, plan: NodePlan, steps: Sequence[Step
     layout, backup, facts = request.layout, steps[0].backup, plan.survey.facts
     assert backup is not None
     wanted = [node_survey.directory_request(facts, s.backup, s.entry) for s in steps if s.backup and s.entry]
-    rows = [
-        msgspec.structs.replace(step.row, problem=host_path_restore.describe_flaw(each))
-        for step, each in zip(steps, wanted, strict=True)
-    ]
+    rows = []
+    for step, each in zip(steps, wanted, strict=True):
+        flaws = filter(None, (step.row.problem, host_path_restore.describe_flaw(each)))
+        rows.append(msgspec.structs.replace(step.row, problem=". It ".join(flaws)))
     before = RestoredDirectories.load(layout, backup.clusterId)
 
     def record() -> None:

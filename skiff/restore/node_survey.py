@@ -28,6 +28,7 @@ from skiff.repository.disk_reserve import DiskReserve
 from skiff.repository.restic import Restic, ResticError
 from skiff.restore import restore_source
 from skiff.restore.files import host_directories, host_path_restore
+from skiff.restore.files.host_path_restore import Content
 from skiff.restore.node import directory_plan, etcd_snapshot, node_restore, snapshot_rewrite, takeover, volume_plan
 from skiff.restore.node.directory_plan import Target
 from skiff.restore.node.local_volumes import LocalVolumes
@@ -253,7 +254,10 @@ def inspect_directories(request: RestoreRequest, facts: Facts) -> dict[str, Targ
     restored, targets = RestoredDirectories.load(request.layout, facts.manifest.clusterId), {}
     for entry in directory_plan.entries(facts):
         if not facts.replaces_datastore:
-            targets[entry.name] = Target(has_files=host_directories.has_files(request, facts.manifest, entry))
+            content = host_directories.inspect(request, *directory_plan.last_whole(facts, entry))
+            targets[entry.name] = Target(
+                has_files=content in (Content.FILES, Content.SHRUNK), has_shrunk=content == Content.SHRUNK
+            )
         elif entry.node in (facts.node, *facts.lost_nodes) and entry.label not in facts.options.skip_volumes:
             wanted = directory_request(facts, facts.manifest, entry)
             earlier = restored.rows.get(wanted.target.path)
@@ -266,7 +270,7 @@ def inspect_directories(request: RestoreRequest, facts: Facts) -> dict[str, Targ
 
 def _inspect_directory(layout: Layout, wanted: host_path_restore.Request) -> Target:
     try:
-        if host_path_restore.check(layout, wanted) == host_path_restore.Content.FILES:
+        if host_path_restore.check(layout, wanted) == Content.FILES:
             return Target(has_files=True)
         host_path_restore.check(layout, msgspec.structs.replace(wanted, checks_space=True))
     except (CommandError, OSError) as error:

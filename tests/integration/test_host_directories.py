@@ -158,6 +158,20 @@ def test_empty_directories_do_not_pass_for_its_files(node: FakeNode, app: Path) 
     node.skiff(f"{restore} --backup={node.backups[-1].id}")
 
 
+def test_freshly_initialized_files_do_not_pass_for_its_own(node: FakeNode, app: Path) -> None:
+    restore = "restore volumes --keep-volumes"
+    (app / "db/tables").write_bytes(os.urandom(1 << 20))
+    node.back_up()
+    command = f"restore directory a:{app} --backup={node.backups[-1].id}"
+    (app / "db/tables").unlink()
+    assert command in node.skiff(restore, 3)
+    node.back_up()  # as when a replaced node joins
+    assert command in node.skiff(restore, 3)
+    node.skiff(f"{restore} --backup={node.backups[-1].id}")
+    node.skiff(f"{command} --yes")
+    node.skiff(restore)
+
+
 def test_an_interrupted_restore_still_names_it(node: FakeNode, app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     skip_datastore(monkeypatch, node)
     monkeypatch.setattr("skiff.lifecycle.teardown.stop_node", lambda *_: None)

@@ -64,8 +64,13 @@ async def check(request: Request, api: Cluster) -> Content:
 
 
 def has_files(restore: RestoreRequest, manifest: Manifest, entry: ManifestVolume) -> bool:
-    """Returns whether a directory is known to have files: on its node, or here if the cluster lacks that node."""
-    request = request_for(manifest, entry, accept_other_disk=True)
+    """Returns whether a directory is known to have files; see `inspect`."""
+    return inspect(restore, manifest, entry) in (Content.FILES, Content.SHRUNK)
+
+
+def inspect(restore: RestoreRequest, manifest: Manifest, entry: ManifestVolume) -> Content:
+    """Returns what a directory is known to have: on its node, or here if the cluster lacks that node."""
+    request = replace(request_for(manifest, entry, accept_other_disk=True), compares_size=True)
 
     async def query(api: Cluster) -> Content:
         is_member = entry.node in await api.nodes()
@@ -73,11 +78,11 @@ def has_files(restore: RestoreRequest, manifest: Manifest, entry: ManifestVolume
 
     try:
         if entry.node == settings.require(restore.layout).node_name:
-            return host_path_restore.check(restore.layout, request) == Content.FILES
-        return cluster.run(restore.layout, restore.report, query) == Content.FILES
+            return host_path_restore.check(restore.layout, request)
+        return cluster.run(restore.layout, restore.report, query)
     except CommandError as error:
         restore.report(f"warning: {entry.label}: {error}")
-        return False
+        return Content.MISSING
 
 
 async def restore(backups: Backups, manifest: Manifest, source: str, requests: list[Request], api: Cluster) -> None:

@@ -24,7 +24,7 @@ from component_base.durability import sync_filesystem
 from component_base.safe_paths import is_mount_point, pinned_directory, private_directory, remove_tree, walk_tree
 from contracts.storage_operations import HostPath
 from skiff.backup import coverage, host_paths
-from skiff.backup.capture.scan import walk
+from skiff.backup.capture.scan import BLOCK_BYTES, walk
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
@@ -34,11 +34,15 @@ from skiff.operations.file_move_journal import DirectoryExchange, FileMoveJourna
 from skiff.repository import file_destination
 from skiff.repository.catalog import Consistency, VolumeBackup
 from skiff.repository.disk_reserve import NoSpaceError
+from skiff.repository.manifests import SHRINK_FACTOR
 from skiff.repository.restic import Restic
 from skiff.repository.restic_output import describe_unreadable
 from skiff.restore.files import directory_exchange
 from skiff.restore.files.directory_exchange import DOWNLOAD, FILES, KEPT, entries
 from skiff.volumes import volume_data
+
+#: No application initializes a directory with more, and counting millions would take too long.
+_MAX_FRESH_ENTRIES = 20_000
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -53,6 +57,8 @@ class Request(msgspec.Struct, frozen=True):
     is_untrusted: bool = False
     #: Whether `check` also fails if the download cannot fit.
     checks_space: bool = False
+    #: Whether `check` may return Content.SHRUNK, which earlier versions do not know.
+    compares_size: bool = False
 
 
 class Content(Enum):
@@ -60,6 +66,8 @@ class Content(Enum):
     #: It has at most directories, such as those that the kubelet creates for a pod's volumes.
     EMPTY = "empty"
     FILES = "files"
+    #: It has a few files, and is much smaller than the backup, as when a database has initialized it anew.
+    SHRUNK = "shrunk"
 
 
 def check(layout: Layout, request: Request) -> Content:
@@ -84,7 +92,18 @@ def check(layout: Layout, request: Request) -> Content:
     if not real.exists():
         return Content.MISSING
     found = (info for name in entries(real) for _, info in walk(real / name))
-    return Content.EMPTY if all(stat.S_ISDIR(info.st_mode) for info in found) else Content.FILES
+    if all(stat.S_ISDIR(info.st_mode) for info in found):
+        return Content.EMPTY
+    return Content.SHRUNK if request.compares_size and _has_shrunk(real, request.saved) else Content.FILES
+
+
+def _has_shrunk(directory: Path, saved: VolumeBackup) -> bool:
+    size = 0
+    for count, (_, info) in enumerate(walk(directory, saved.excluded)):
+        size += max(info.st_blocks * BLOCK_BYTES, info.st_size)  # this host's filesystem may compress
+        if size * SHRINK_FACTOR >= saved.allocated_bytes or count >= _MAX_FRESH_ENTRIES:
+            return False
+    return True
 
 
 def _check_space(request: Request, real: Path) -> None:

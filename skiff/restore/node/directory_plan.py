@@ -4,7 +4,7 @@ It only fills directories that have no files. A rehearsal may see the original's
 is left to `skiff restore directory`, whose arguments name them.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 import msgspec
@@ -15,6 +15,7 @@ from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath
 from skiff.backup import exclusions
 from skiff.backup.host_paths import Directory
+from skiff.repository import manifests
 from skiff.restore.node.outcome import Action, Row
 from skiff.restore.node.volume_plan import OLDER_FLAG, Facts, Step
 
@@ -24,6 +25,8 @@ class Target:
     """What this host has at the path of a directory in the backup."""
 
     has_files: bool = False
+    #: Whether these take much less space than those of `last_whole`.
+    has_shrunk: bool = False
     #: Why nothing can be restored there.
     obstacle: str = ""
     #: Set if an earlier run has restored this directory there.
@@ -78,23 +81,24 @@ def _overlap(one: HostPath, other: HostPath) -> bool:
 
 
 def _plan_directory(facts: Facts, step: Step, entry: ManifestVolume, target: Target, is_new_host: bool) -> Step:
-    is_own, backup, is_older = entry.node == facts.node, facts.manifest, False
-    assert backup is not None
+    is_own = entry.node == facts.node
     # What another run has restored on a new host is no more the node's own than a checkout is.
     has_own_files = is_own and not (is_new_host or facts.successor or target.earlier_result)
     if target.has_files and (has_own_files or (is_own and entry.empty and not target.earlier_result)):
-        return _keep(facts, step, entry)
-    # A replaced node is backed up as soon as it joins, with the empty directories that the kubelet has created.
-    if not entry.snapshot or (entry.empty and not facts.options.backup_id):
-        if earlier := _last_with_files(facts.earlier_backups, entry.name):
-            (backup, entry), is_older = earlier, True
-        elif not entry.snapshot:
-            return step.missing("it is not in this backup or an earlier one; see `skiff backup list`")
+        return _keep(facts, step, entry, target)
+    whole, _ = last_whole(facts, entry)
+    backup, entry = _last_with_files(facts, entry)
+    is_older = backup is not facts.manifest
+    if not entry.snapshot:
+        return step.missing("it is not in this backup or an earlier one; see `skiff backup list`")
     if target.has_files and target.earlier_result and target.earlier_result.backup == backup.short_id:
         row = target.earlier_result.with_result(Action.KEEP, note="an earlier run has restored it")
         return Step(row=row, is_taken_over=not is_own)
     destination = facts.successor if is_own else facts.node
-    command = _command(facts, entry, backup, *([f"--to={destination}"] if destination else []))
+    flags = [f"--to={destination}"] if destination else []
+    command, problem = _command(facts, entry, backup, *flags), ""
+    if whole is not backup:
+        problem = f"is much smaller than in an older backup, which `{_command(facts, entry, whole, *flags)}` restores"
     if target.obstacle:
         return step.missing(f"{target.obstacle}; before its pods start, fix that and run `{command}`")
     if target.has_files:  # such as those of a fresh checkout
@@ -107,14 +111,14 @@ def _plan_directory(facts: Facts, step: Step, entry: ManifestVolume, target: Tar
         flag = f"pass {OLDER_FLAG}, or " if facts.replaces_datastore else ""
         return step.missing(f"only an older backup has its files; {flag}before its pods start, run `{command}`")
     if not facts.replaces_datastore:
-        return step.missing(f"before its pods start, run `{command}`")
+        return step.missing(f"before its pods start, run `{command}`" + (f". That {problem}" if problem else ""))
     time, note = backup.time_of(entry.name), "older than the restored datastore" if is_older else ""
     description = f"backup {backup.short_id} of {timestamps.format(time)}"
     description += exclusions.describe_restore(entry.excluded, False)
     description += "; devices and set-user-ID bits from a worker are dropped" if backup.node(entry.node).worker else ""
     return replace(
         step,
-        row=msgspec.structs.replace(step.row, backup=backup.short_id, time=time, note=note),
+        row=msgspec.structs.replace(step.row, backup=backup.short_id, time=time, note=note, problem=problem),
         description=description,
         backup=backup,
         entry=entry,
@@ -124,8 +128,12 @@ def _plan_directory(facts: Facts, step: Step, entry: ManifestVolume, target: Tar
     )
 
 
-def _keep(facts: Facts, step: Step, entry: ManifestVolume) -> Step:
+def _keep(facts: Facts, step: Step, entry: ManifestVolume, target: Target) -> Step:
     """Unless the owner keeps the volumes too, the directory has newer files than all that is restored."""
+    if target.has_shrunk:
+        command = _command(facts, entry, last_whole(facts, entry)[0])
+        problem = f"is much smaller than its backup; if its pods have started it anew, stop them and run `{command}`"
+        return step.with_action(Action.KEEP, problem=problem)
     if facts.replaces_datastore and facts.may_overwrite and entry.snapshot and not entry.empty:
         command = _command(facts, entry, facts.manifest)
         return step.with_action(Action.KEEP, problem=f"keeps its present files; `{command}` replaces them")
@@ -140,12 +148,30 @@ def _find_inner(facts: Facts, older: ManifestVolume) -> HostPath | None:
     return None
 
 
-def _last_with_files(backups: Sequence[Manifest], name: str) -> tuple[Manifest, ManifestVolume] | None:
-    for backup in reversed(backups):
+def _earlier_copies(facts: Facts, name: str) -> Iterator[tuple[Manifest, ManifestVolume]]:
+    """Yields the earlier backups that have files of a directory, the newest first."""
+    for backup in reversed(facts.earlier_backups):
         entry = backup.volume(name)
         if entry and entry.snapshot and not entry.empty and not backup.namespace:
-            return backup, entry
-    return None
+            yield backup, entry
+
+
+def _last_with_files(facts: Facts, entry: ManifestVolume) -> tuple[Manifest, ManifestVolume]:
+    """A replaced node is backed up as soon as it joins, with the empty directories that the kubelet has created."""
+    assert facts.manifest is not None
+    if entry.snapshot and (facts.options.backup_id or not entry.empty):
+        return facts.manifest, entry
+    return next(_earlier_copies(facts, entry.name), (facts.manifest, entry))
+
+
+def last_whole(facts: Facts, entry: ManifestVolume) -> tuple[Manifest, ManifestVolume]:
+    """Returns a directory's last backup from before it was emptied or has shrunk, unless the owner has named one."""
+    backup, entry = _last_with_files(facts, entry)
+    if not facts.options.backup_id:
+        for earlier, earlier_entry in _earlier_copies(facts, entry.name):
+            if manifests.has_shrunk(earlier_entry, entry):
+                return earlier, earlier_entry
+    return backup, entry
 
 
 def _command(facts: Facts, entry: ManifestVolume, backup: Manifest | None, *flags: str) -> str:

@@ -414,6 +414,17 @@ def test_an_older_backup_of_a_parent_does_not_replace_a_newer_directory(site: Lo
     assert (photos / "raw/3").exists()
 
 
+def test_the_backup_from_before_a_directory_shrank_is_named(site: LostCluster, photos: Path) -> None:
+    photos.mkdir()
+    for size in (1 << 20, 1):
+        (photos / "db").write_bytes(os.urandom(size))
+        site.back_up()
+    shutil.rmtree(photos)
+    cells = row(site.restore(code=3), f"w:{photos}")
+    assert cells.startswith(f"w restored {site.backups[-1].id} ")
+    assert f"--backup={site.backups[-2].id} --to=a`" in cells
+
+
 class Killed(BaseException):
     pass
 

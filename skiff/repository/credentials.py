@@ -4,14 +4,15 @@ They are in no backup, since a restored copy of a cluster must not rotate the or
 Functions raise CommandError or OSError.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import msgspec
 
 from component_base.durability import write_private
 from component_base.file_locks import file_lock
-from contracts.storage_operations import ScheduleSpec
+from contracts.storage_operations import HostPath, ScheduleSpec
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.repository.restic import RepositoryAccess
@@ -89,6 +90,22 @@ def inherit_staged(layout: Layout) -> None:
     with suppress(CommandError):  # a damaged file must not keep the restore from completing
         if staged.exists() and not load(layout):
             save(layout, INHERITED, inherited(msgspec.json.decode(staged.read_bytes(), type=RepositoryAccess)))
+
+
+def stage_relocation(layout: Layout, relocate: Callable[[HostPath], HostPath]) -> list[tuple[Path, Path]]:
+    """Returns the moves that change the host directories of all entries as a restore does in the datastore.
+
+    Otherwise an entry that is newer than the backup would undo that when it is published again.
+    """
+    stored, edited = load(layout), {}
+    for name, entry in stored.items():
+        spec = msgspec.structs.replace(entry.spec, hostPaths=tuple(map(relocate, entry.spec.hostPaths)))
+        edited[name] = msgspec.structs.replace(entry, spec=spec)
+    if edited == stored:
+        return []
+    old, new = (layout.restore_staging / f"{age}-schedules.json" for age in ("old", "new"))
+    write_private(new, msgspec.json.encode(edited))
+    return [(layout.backup_credentials, old), (new, layout.backup_credentials)]
 
 
 def remove(layout: Layout, name: str, repository: str) -> None:

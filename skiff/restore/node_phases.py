@@ -324,6 +324,8 @@ def _replace(request: RestoreRequest, plan: NodePlan, progress: Progress) -> Pro
     if datastore:
         datastore_moves, messages = node_restore.plan_file_moves(datastore, layout)
         moves += datastore_moves
+        if datastore.is_same_cluster and facts.manifest:
+            moves += credentials.stage_relocation(layout, plan.takeover(progress.outcome.rows).relocate)
         # Now, since the command that completes an interrupted restore has neither a plan nor the repository.
         for message in (*progress.messages, *messages):
             request.report(message)

@@ -62,6 +62,16 @@ class Takeover:
     #: Those of the backup that it lacks.
     missing_directories: Sequence[Directory] = ()
 
+    def relocate(self, entry: HostPath) -> HostPath:
+        """Returns an entry of a schedule so that a restored directory is backed up here.
+
+        The others stay listed, so that their last backups are kept.
+        """
+        restored = [found.location for found in self.directories if found.location.node == entry.node]
+        is_restored = any(each.path == entry.path for each in restored)
+        is_inside = any(each.contains(entry.path) for each in restored)
+        return replace(entry, node=self.node) if is_restored or (entry.exclude and is_inside) else entry
+
 
 @dataclass(frozen=True)
 class Changes:
@@ -239,16 +249,11 @@ class _Editor:
                 _reset_status(pod)
 
     def move_schedules(self) -> None:
-        """Has the restored directories backed up here. The others stay listed, so that their last backups are kept."""
         for schedule in _below(self._objects, SCHEDULES).values():
             entries = schedule["spec"].get("hostPaths") or []
             before = msgspec.convert(entries, list[HostPath])
-            restored = [found.location for found in self._takeover.directories]
             for entry, saved in zip(entries, before, strict=True):
-                is_restored = any((each.node, each.path) == (saved.node, saved.path) for each in restored)
-                is_inside = any(each.node == saved.node and each.contains(saved.path) for each in restored)
-                if is_restored or (saved.exclude and is_inside):
-                    entry["node"] = self._node
+                entry["node"] = self._takeover.relocate(saved).node
             if msgspec.convert(entries, list[HostPath]) != before:
                 schedule["metadata"]["generation"] = schedule["metadata"].get("generation", 0) + 1
 

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from component_base import privileges
 from contracts import revocations, sized_volumes
 from contracts.revocations import Revocation, RevocationList
-from contracts.storage_operations import SCHEDULES, BackupSpec
+from contracts.storage_operations import SCHEDULES, BackupSpec, HostPath
 from contracts.volume_records import Replica
 from contracts.volumes import PROVISIONED_BY
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
@@ -30,7 +30,7 @@ from skiff.node.config.settings import Layout
 from skiff.operations import file_move_journal
 from skiff.operations.cluster import Volume
 from skiff.pki import revocation
-from skiff.repository import retention
+from skiff.repository import credentials, retention
 from skiff.repository.records import Record
 from skiff.restore import node_phases
 from skiff.restore.files import host_path_restore
@@ -423,6 +423,17 @@ def test_the_backup_from_before_a_directory_shrank_is_named(site: LostCluster, p
     cells = row(site.restore(code=3), f"w:{photos}")
     assert cells.startswith(f"w restored {site.backups[-1].id} ")
     assert f"--backup={site.backups[-2].id} --to=a`" in cells
+
+
+def test_the_stored_schedule_follows_a_restored_directory(site: LostCluster, photos: Path) -> None:
+    """The next start publishes it if it is newer than the backup."""
+    site.restore("--node=a")
+    [entry] = credentials.load(site.new).values()
+    spec = replace(entry.spec, hostPaths=(HostPath(node="w", path=str(photos)),), credentialsRevision=1 << 50)
+    credentials.save(site.new, "default", replace(entry, spec=spec))
+    site.restore("--all-nodes-lost --keep-volumes")
+    stored = credentials.load(site.new)["default"]
+    assert (stored.access, list(map(str, stored.spec.hostPaths))) == (entry.access, [f"a:{photos}"])
 
 
 class Killed(BaseException):

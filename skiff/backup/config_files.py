@@ -18,6 +18,7 @@ from pathlib import Path
 import yaml
 from msgspec.structs import replace
 
+from apimachinery.quantity import Quantity
 from component_base.durability import make_directories, write_private
 from skiff.manifests import files as manifest_files
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -151,6 +152,16 @@ def stage(
         staged.moves.append((source, spare / part))
         staged.messages.append(f"warning: did not restore {part}: {reason}. The saved version is {spare / part}")
     return staged
+
+
+def configured_pool(current: ClusterSettings | None, layout: Layout) -> tuple[Path, int] | None:
+    """Returns this host's config.yaml, which a restore leaves alone, and the size in bytes that it gives the pool."""
+    path = _paths(current, layout)[CONFIG_FILE] if current else layout.config_file
+    # `skiff up` explains what is wrong with a file.
+    with suppress(OSError, ValueError, LookupError, TypeError, yaml.YAMLError, RecursionError):
+        values = yaml.load(_read_regular_file(path, MAX_BYTES), yaml.BaseLoader)
+        return path, Quantity.parse(str(values["pool-size"])).value()
+    return None
 
 
 def _is_vacant(path: Path) -> bool:

@@ -105,7 +105,7 @@ def run(request: RestoreRequest, prompts: Prompts) -> Outcome:
                 request.backups.register(step.backup)
         if any(step.backup for step in plan.volumes):
             cleanup.enter_context(volume_data.staging_directory(plan.survey.volumes_directory, layout))
-        progress = Progress(problems=tuple(plan.survey.problems))
+        progress = Progress(problems=plan.problems)
         for name, phase in (VOLUMES_PHASES if options.volumes_only else CLUSTER_PHASES).items():
             try:
                 failpoint(f"restore_before_{name}")

@@ -15,7 +15,7 @@ from contracts.backup_manifests import Manifest, ManifestVolume
 from contracts.storage_operations import HostPath, ScheduleSpec
 from etcd_raft.entry import is_snapshot
 from kubelet.volumes.local_path_store import LocalPathVolumeStore, is_local_path_volume
-from skiff.backup import host_paths, unpacking
+from skiff.backup import config_files, host_paths, unpacking
 from skiff.backup.unpacking import UnpackedBackup
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
@@ -105,6 +105,7 @@ def survey(request: RestoreRequest) -> Survey:
         source=source,
         volumes_directory=directory,
         has_pool=disk.has_pool,
+        configured_pool=config_files.configured_pool(node_restore.current_settings(layout), layout),
         datastore=datastore,
         objects=objects,
         targets=inspect_directories(request, facts),

@@ -26,6 +26,8 @@ class Survey:
     source: str
     volumes_directory: Path
     has_pool: bool = False
+    #: This host's config.yaml and its `pool-size` in bytes, if it has that key.
+    configured_pool: tuple[Path, int] | None = None
     #: None for `skiff restore volumes`.
     datastore: DatastorePlan | None = None
     #: Those of `takeover.PREFIXES` in the backup and its revocations, by key.
@@ -68,6 +70,19 @@ class NodePlan:
         config = msgspec.structs.replace(datastore.config, pool_size=f"{size // sized_volumes.MIB}Mi")
         return replace(datastore, config=config)
 
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """Those that concern neither a single step nor a workload."""
+        survey, datastore, problems = self.survey, self.datastore, list(self.survey.problems)
+        if datastore and survey.facts.lost_nodes and survey.configured_pool:
+            file, size = survey.configured_pool
+            if size < datastore.config.pool_bytes:
+                problems.append(
+                    f"the pool in {file} may be too small for the restored `sized` volumes; "
+                    f"before `skiff up`, set `pool-size: {datastore.config.pool_size}` there"
+                )
+        return tuple(problems)
+
     def takeover(self, rows: Sequence[Row]) -> Takeover:
         """Returns the changes to the datastore, given the result of each of the `steps`."""
         survey, facts = self.survey, self.survey.facts
@@ -93,7 +108,7 @@ class NodePlan:
         """Returns the result if nothing fails."""
         rows = tuple(step.row for step in self.steps)
         changes = takeover.preview(self.survey.objects, self.takeover(rows))
-        return Outcome(rows, (*self.survey.problems, *changes.problems))
+        return Outcome(rows, (*self.problems, *changes.problems))
 
 
 def plan(survey: Survey) -> NodePlan:

@@ -162,6 +162,11 @@ def test_the_pool_grows_for_sized_volumes(site: LostCluster) -> None:
     site.restore()
     assert 1.1 * (1 << 30) < settings.require(site.new).pool_bytes < 2 << 30
     assert site.usable() == SAVED
+    site.new.config_file.write_text("pool-size: 1Gi")
+    advice = f"pool-size: {settings.require(site.new).pool_size}"
+    assert advice in site.restore("--all-nodes-lost --keep-volumes", 3)
+    site.new.config_file.write_text(advice)
+    site.restore("--all-nodes-lost --keep-volumes")
 
 
 def test_a_failed_download_does_not_move_its_volume(site: LostCluster) -> None:

@@ -29,7 +29,7 @@ _FSCK_ERRORS_UNCORRECTED = 4
 
 class VolumeMounter:
     def __init__(self, root: Path, mounts: MountOperations) -> None:
-        self._root = root
+        self.root = root
         self._mounts = mounts
         self._locks = KeyedLocks()
 
@@ -42,7 +42,7 @@ class VolumeMounter:
 
     def target(self, uid: str, volume: str) -> Path:
         """Returns where a `local` PersistentVolume is mounted for a pod. Backup tools such as Velero look there."""
-        return self._root / "pods" / uid / "volumes" / PLUGIN_DIR / volume
+        return self.root / "pods" / uid / "volumes" / PLUGIN_DIR / volume
 
     async def bind(self, uid: str, volume: str, source: str, options: Sequence[str], bidirectional: bool) -> str:
         """Bind-mounts the host directory `source` as a pod's local volume with the mount `options`, and returns the
@@ -93,7 +93,7 @@ class VolumeMounter:
 
     async def mount_nfs(self, uid: str, volume: str, source: str, options: Sequence[str]) -> str:
         """Mounts the NFS export `source` (server:path) for a pod, and returns the mount point. Raises VolumeError."""
-        target = self._root / "pods" / uid / "volumes/kubernetes.io~nfs" / volume
+        target = self.root / "pods" / uid / "volumes/kubernetes.io~nfs" / volume
         async with self._locks.for_key(target):  # several of the pod's volumes may have the same claim
             if not await self.is_mounted(str(target)):
                 await asyncio.to_thread(target.mkdir, mode=0o750, parents=True, exist_ok=True)

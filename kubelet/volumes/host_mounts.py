@@ -11,6 +11,7 @@ from apimachinery import Obj
 from component_base import mount_table
 from component_base.isolated_io import run_isolated_with_timeout
 from component_base.processes import read_text_or_empty
+from kubelet.volumes import worker_directories
 from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.local_path_store import is_local_path_volume
 from kubelet.volumes.projected_files import VolumeError
@@ -19,13 +20,14 @@ FSTAB = Path("/etc/fstab")
 
 
 async def check_persistent_volume(volume: Obj, uid: str, disks: VolumeMounter) -> None:
-    """Applies `check_mounted` to a PersistentVolume, unless this pod has its own mount of it already.
+    """Checks the path of a PersistentVolume and its filesystems, unless this pod has its own mount of it already.
 
     `standard` volumes are exempt: the supervisor checks their disk, and knows when its loss has been accepted.
     """
     source = volume["spec"].get("hostPath") or volume["spec"].get("local")
     target = disks.target(uid, volume["metadata"]["name"])
     if source and not is_local_path_volume(volume) and not await disks.is_mounted(str(target)):
+        await run_isolated_with_timeout(source["path"], worker_directories.check, disks.root, source["path"])
         await run_isolated_with_timeout(source["path"], check_mounted, source["path"])
 
 

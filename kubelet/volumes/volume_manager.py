@@ -31,7 +31,7 @@ from kubelet.containers.env import MAX_ENV_FILE_BYTES, expand_env_references
 from kubelet.containers.quantities import quantity_to_int
 from kubelet.containers.resources import pod_cgroup
 from kubelet.pod import Container, EmptyDir, HostPath, Pod, Volume
-from kubelet.volumes import host_mounts, restored_directories
+from kubelet.volumes import host_mounts, restored_directories, worker_directories
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
@@ -144,7 +144,7 @@ class VolumeManager:
             if volume.hostPath is not None and volume.name not in self.volume_paths(pod.uid):
                 source = self._remap_host_path(volume.hostPath)
                 try:
-                    await run_isolated_with_timeout(source.path, check_host_path, source)
+                    await run_isolated_with_timeout(source.path, self._check_host_path, source)
                 except (OSError, ValueError, VolumeError) as error:
                     errors.append(_setup_error(volume.name, error))
         paths = await run_isolated(pod.uid, self._write_volumes, pod, payloads, errors)
@@ -197,11 +197,15 @@ class VolumeManager:
             )  # without a type, nothing else would notice a hang
             if claimed is not None:
                 await run_isolated_with_timeout(source.path, host_mounts.check_mounted, source.path)
-            await run_isolated_with_timeout(source.path, check_host_path, source)
+            await run_isolated_with_timeout(source.path, self._check_host_path, source)
         elif claimed is not None:
             if await self._has_lost_mount(claimed):
                 raise VolumeError(f"{claimed.path} is no longer mounted")
             await run_isolated_with_timeout(claimed.path, os.stat, claimed.path)
+
+    def _check_host_path(self, source: HostPath) -> None:
+        worker_directories.check(self._root, source.path)  # first, since the other may create a file behind a link
+        check_host_path(source)
 
     async def _has_lost_mount(self, claimed: ClaimedVolume) -> bool:
         return claimed.is_kubelet_mount and not await self._disks.is_mounted(claimed.path)
@@ -392,7 +396,10 @@ class VolumeManager:
                 raise ContainerConfigError(f'volume "{volume_mount.name}" is not mounted')
             if sub_path:
                 target = self.pod_dir(pod.uid) / SUBPATHS / volume_mount.name / container.name / str(index)
+                claimed = self.claimed_volumes(pod.uid).get(volume_mount.name)
+                on_host = claimed.directory if claimed and claimed.local_pv_name and claimed.directory else source
                 try:
+                    worker_directories.check(self._root, os.path.join(on_host, sub_path))
                     bind_subpath(Path(source), sub_path, target, volume_mount.mountPropagation == "Bidirectional")
                 except (OSError, ValueError, VolumeError) as error:
                     subject = f'volumeMount "{volume_mount.name}" of container "{container.name}"'

@@ -6,6 +6,7 @@ not start. So after an interruption the command can be repeated, and no pod find
 """
 
 import asyncio
+import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
@@ -289,9 +290,8 @@ def _save_record(layout: Layout, record: RestoredDirectories) -> None:
 def _build_datastore(request: RestoreRequest, plan: NodePlan, progress: Progress) -> Progress:
     """Only what has really been restored is taken over from lost nodes."""
     assert plan.datastore is not None
-    messages, problems = node_restore.build_datastore(
-        plan.datastore, request.layout, plan.takeover(progress.outcome.rows)
-    )
+    takeover = replace(plan.takeover(progress.outcome.rows), real_path=os.path.realpath)
+    messages, problems = node_restore.build_datastore(plan.datastore, request.layout, takeover)
     return replace(progress, messages=(*plan.datastore.messages, *messages)).with_problems(problems)
 
 

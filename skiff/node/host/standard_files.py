@@ -14,6 +14,7 @@ from component_base import mount_table, subprocesses
 from component_base.durability import final_name, rename, write_file
 from contracts import cni_chaining, pod_pause, system_oom
 from contracts.addons import CNI
+from kubelet.volumes import worker_directories
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, standard_paths
 from skiff.node.config.rootless import is_rootless
@@ -37,6 +38,7 @@ KUBELET_ENTRIES = (
     "clock-history.json",
     system_oom.FILE,
     pod_pause.SOCKET,
+    worker_directories.FILE,
 )
 #: The plugins that CNI providers expect on the host.
 REFERENCE_PLUGINS = ("bandwidth", "bridge", "host-local", "loopback", "portmap", "ptp", "tuning")

@@ -51,7 +51,8 @@ def request_for(
         target = replace(source, node=target.node)
     mounts = tuple(point for point in source.mounts if coverage.contains(point, target.real) and not accept_other_disk)
     is_untrusted = manifest.node(source.node).worker and target.node != source.node
-    return Request(entry.name, manifests.saved_data(entry), replace(target, mounts=mounts), is_same_path, is_untrusted)
+    saved, target = manifests.saved_data(entry), replace(target, mounts=mounts)
+    return Request(entry.name, saved, target, is_same_path, is_untrusted, source_node=source.node)
 
 
 async def check(request: Request, api: Cluster) -> Content:

@@ -23,6 +23,7 @@ from component_base.clock import SystemClock
 from component_base.durability import sync_filesystem
 from component_base.safe_paths import is_mount_point, pinned_directory, private_directory, remove_tree, walk_tree
 from contracts.storage_operations import HostPath
+from kubelet.volumes import worker_directories
 from skiff.backup import coverage, host_paths
 from skiff.backup.capture.scan import BLOCK_BYTES, walk
 from skiff.errors import CommandError
@@ -59,6 +60,8 @@ class Request(msgspec.Struct, frozen=True):
     checks_space: bool = False
     #: Whether `check` may return Content.SHRUNK, which earlier versions do not know.
     compares_size: bool = False
+    #: The node that had the directory. Earlier versions do not send it.
+    source_node: str = ""
 
 
 class Content(Enum):
@@ -139,7 +142,9 @@ def restore(
         opened = [stack.enter_context(_download(layout, restic, request, report)) for request in requests]
         check_wanted()
         exchanges = [_plan_exchange(request, *paths) for request, paths in zip(requests, opened, strict=True)]
-        for exchange, (target, _) in zip(exchanges, opened, strict=True):
+        for request, exchange, (target, _) in zip(requests, exchanges, opened, strict=True):
+            if request.is_untrusted:
+                worker_directories.record(layout.kubelet_root, exchange.target, request.source_node)
             if entries(target):
                 report(f"the files that {exchange.target} had move to {exchange.work}/{FILES}, until you remove them")
         check_again = partial(_check_unused, layout, directories)  # the download may have taken hours

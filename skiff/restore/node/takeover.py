@@ -4,7 +4,7 @@ It happens in the same step as the restore of their data, so no pod can start be
 """
 
 import copy
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
@@ -61,6 +61,8 @@ class Takeover:
     directories: Sequence[Directory] = ()
     #: Those of the backup that it lacks.
     missing_directories: Sequence[Directory] = ()
+    #: Resolves the symbolic links in a path, once the directories are restored.
+    real_path: Callable[[str], str] = str
 
     def relocate(self, entry: HostPath) -> HostPath:
         """Returns an entry of a schedule so that a restored directory is backed up here.
@@ -158,7 +160,16 @@ class _Editor:
 
     def _has_data(self, path: str, nodes: Collection[str]) -> bool:
         """Returns whether this node now has what one of `nodes` had at a path."""
-        return any(found.location.node in nodes and found.contains(path) for found in self._takeover.directories)
+        restored = [found for found in self._takeover.directories if found.location.node in nodes]
+        if not any(found.contains(path) for found in restored):
+            return False
+        real = self._takeover.real_path(path)
+        if any(found.contains(real) for found in restored):
+            return True
+        problem = f"{path!r} is mounted by pods, but a symbolic link leads it to {real!r}, which is not restored"
+        if problem not in self.problems:
+            self.problems.append(problem)
+        return False
 
     def _rename(self, selector: Obj) -> None:
         for requirement in _name_requirements(selector):

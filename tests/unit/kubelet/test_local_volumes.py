@@ -1,6 +1,7 @@
 """`local` and hostPath volumes with real mounts: missing disks, unresponsive filesystems, and cleanup."""
 
 import asyncio
+import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,7 +16,7 @@ from contracts.volumes import PROVISIONED_BY
 from kubelet.containers.config_inputs import ContainerConfigError
 from kubelet.node import eviction_policy
 from kubelet.pod import Pod
-from kubelet.volumes import host_mounts, mounts, restored_directories
+from kubelet.volumes import host_mounts, mounts, restored_directories, worker_directories
 from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_manager import VolumeManager
@@ -85,6 +86,50 @@ async def test_no_container_starts_on_a_directory_that_is_being_restored(kind: s
             await manager.verify(pod(), pod().spec.containers[0])
     restored_directories.block(root, [f"{data}2"])
     assert (await start(manager, pod()) / "file").read_text() == "kept"
+
+
+@pytest.mark.parametrize("kind", ["local", "hostPath", "inline"])
+@pytest.mark.parametrize("is_subpath", [False, True])
+async def test_nothing_is_mounted_through_a_workers_link_out_of_its_directory(
+    kind: str, is_subpath: bool, tmp_path: Path, data: Path
+) -> None:
+    (restored := data.with_name("restored")).mkdir()
+    (restored / "www").symlink_to("../data")
+    path, mount = restored / "www", {"name": "data", "mountPath": "/d"}
+    if is_subpath:
+        path, mount = data.parent, mount | {"subPath": "restored/www"}
+    manager, owner = volumes(tmp_path, path, kind, mounts), pod({"a": {"volumeMounts": [mount]}})
+    if kind == "inline":
+        source = {"name": "data", "hostPath": {"path": str(path)}}
+        owner = make_pod("a", extra={"a": {"volumeMounts": [mount]}}, volumes=[source])
+    worker_directories.record(tmp_path / "root", str(restored), "w")
+    with pytest.raises((VolumeError, ContainerConfigError), match="symbolic link from a worker's backup"):
+        await start(manager, owner)
+    worker_directories.record(tmp_path / "root", str(data), "w")
+    assert (await start(manager, owner) / "file").read_text() == "kept"
+
+
+@pytest.mark.parametrize(
+    ("target", "is_allowed"),
+    [
+        ("v2", True),
+        ("{0}/w/v2", True),
+        ("../w2/later", True),
+        ("self/..", False),
+        ("{0}/missing", False),
+        ("../other-worker", False),
+        ("/proc/self/root{0}/w/v2", False),
+    ],
+)
+def test_a_workers_link_may_lead_only_to_its_own_directories(tmp_path: Path, target: str, is_allowed: bool) -> None:
+    (tmp_path / "w/v2").mkdir(parents=True)
+    for link, destination in (("alias", "w"), ("w/self", "."), ("w/www", target.format(tmp_path))):
+        (tmp_path / link).symlink_to(destination)
+    for name, worker in (("w", "w"), ("w2", "w"), ("other-worker", "v")):
+        worker_directories.record(tmp_path, str(tmp_path / name), worker)
+    worker_directories.check(tmp_path, f"{tmp_path}/alias/v2")
+    with contextlib.nullcontext() if is_allowed else pytest.raises(PermissionError, match="w/www"):
+        worker_directories.check(tmp_path, f"/{tmp_path}//alias/www/file")
 
 
 async def test_mount_options_add_to_those_of_the_disk_and_leave_it_alone(tmp_path: Path, data: Path) -> None:

@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -20,6 +21,7 @@ from contracts.revocations import Revocation, RevocationList
 from contracts.storage_operations import SCHEDULES, BackupSpec, HostPath
 from contracts.volume_records import Replica
 from contracts.volumes import PROVISIONED_BY
+from kubelet.volumes import worker_directories
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from skiff.backup import cluster_backup, coverage
 from skiff.commands import restore as restore_command
@@ -32,8 +34,9 @@ from skiff.operations.cluster import Volume
 from skiff.pki import revocation
 from skiff.repository import credentials, retention
 from skiff.repository.records import Record
+from skiff.repository.restic import Restic
 from skiff.restore import node_phases
-from skiff.restore.files import host_path_restore
+from skiff.restore.files import directory_exchange, host_path_restore
 from skiff.restore.node import isolation
 from skiff.restore.node.local_volumes import LocalVolumes
 from tests.unit.skiff.backup.fakes import shop_pod
@@ -439,6 +442,27 @@ def test_the_stored_schedule_follows_a_restored_directory(site: LostCluster, pho
     site.restore("--all-nodes-lost --keep-volumes")
     stored = credentials.load(site.new)["default"]
     assert (stored.access, list(map(str, stored.spec.hostPaths))) == (entry.access, [f"a:{photos}"])
+
+
+@pytest.mark.parametrize("leads_out", [False, True])
+def test_a_workload_does_not_follow_a_link_out_of_its_directory(
+    site: LostCluster, photos: Path, monkeypatch: pytest.MonkeyPatch, leads_out: bool
+) -> None:
+    def extract_with_link(layout: Layout, restic: Restic, request: host_path_restore.Request, work: Path) -> None:
+        extract(layout, restic, request, work)
+        (work / directory_exchange.DOWNLOAD / request.name / "www").symlink_to(target)
+
+    extract, target = host_path_restore._extract, site.new.pki if leads_out else photos / "raw"
+    monkeypatch.setattr(host_path_restore, "_extract", extract_with_link)
+    site.api.objects["deployments"][0]["spec"]["template"]["spec"]["volumes"][0]["hostPath"]["path"] += "/www"
+    (photos / "raw").mkdir(parents=True)
+    (photos / "raw/1").write_text("photo")
+    site.back_up()
+    shutil.rmtree(photos)
+    assert ("a symbolic link leads it" in site.restore(code=3 if leads_out else 0)) == leads_out
+    assert (places(site)[0], (photos / "www").readlink()) == ("w" if leads_out else "a", target)
+    with pytest.raises(PermissionError) if leads_out else nullcontext():
+        worker_directories.check(site.new.kubelet_root, f"{photos}/www")
 
 
 class Killed(BaseException):

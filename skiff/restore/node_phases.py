@@ -97,7 +97,7 @@ def run(request: RestoreRequest, prompts: Prompts) -> Outcome:
     if not options.dry_run:
         node_file_removal.record_preexisting(layout)
     with ExitStack() as cleanup:
-        cleanup.enter_context(node_restore.staging_directory(layout))
+        cleanup.enter_context(node_restore.staging_directory(layout, options.dry_run))
         plan = _agree_on_plan(request, prompts)
         if options.dry_run:
             return plan.expected_outcome()

@@ -76,11 +76,13 @@ class DatastorePlan:
 
 
 @contextmanager
-def staging_directory(layout: Layout) -> Iterator[Path]:
+def staging_directory(layout: Layout, is_dry_run: bool = False) -> Iterator[Path]:
     """Yields an empty private directory in which a restore is prepared.
 
     It is removed afterwards, unless unfinished file moves still need it.
+    After a dry run, that of a killed restore is only emptied, so that a new host still does not start.
     """
+    stays = is_dry_run and layout.restore_staging.exists()
     file_move_journal.remove(layout.restore_staging)
     existed = layout.state.exists()
     make_directories(layout.state)
@@ -90,6 +92,8 @@ def staging_directory(layout: Layout) -> Iterator[Path]:
     finally:
         if file_move_journal.pending(layout) is None:
             file_move_journal.remove(layout.restore_staging)
+        if stays:
+            make_directories(layout.restore_staging, 0o700)
         if not existed and not any(layout.state.iterdir()):
             layout.state.rmdir()
 

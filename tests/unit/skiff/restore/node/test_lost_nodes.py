@@ -190,6 +190,14 @@ def test_a_dry_run_changes_nothing(site: LostCluster) -> None:
     assert after == {path: data for path, data in before.items() if data}
 
 
+def test_a_dry_run_does_not_let_a_host_start_after_a_killed_restore(site: LostCluster) -> None:
+    site.back_up()
+    site.new.restore_staging.mkdir(parents=True)
+    site.restore("--all-nodes-lost --dry-run")
+    with pytest.raises(CommandError, match="was interrupted"):
+        file_move_journal.check_finished(site.new)
+
+
 @pytest.mark.parametrize(("flag", "expected"), [("--keep-volumes", "since"), ("--overwrite-volumes", "saved")])
 def test_a_repeated_restore_leaves_the_volumes_usable(site: LostCluster, flag: str, expected: str) -> None:
     site.back_up()

@@ -10,7 +10,7 @@ from enum import Enum
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from component_base import links
-from component_base.links import Address, DefaultRoute, Link
+from component_base.links import Address, DefaultRoute, Link, SubnetRoute
 
 #: The marks of a load balancer's address: a label for IPv4, and a protocol for IPv6, which has no labels.
 SERVICE_LABEL, SERVICE_PROTOCOL = "lo:skiff", 157
@@ -54,6 +54,7 @@ class KernelState:
     default_routes: Sequence[DefaultRoute] = ()
     #: MAC addresses by link index and IP address.
     neighbours: Mapping[tuple[int, str], str] = field(default_factory=dict)
+    subnet_routes: Sequence[SubnetRoute] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +77,8 @@ class HostAddress:
     router_macs: tuple[str, ...] = ()
     #: How long it stays stable unless a router renews it.
     preferred_seconds: int = links.FOREVER
+    #: Whether it is from a lease or a router advertisement. Its lifetime does not tell, since that may be infinite.
+    is_dynamic: bool = False
 
     @property
     def version(self) -> int:
@@ -103,7 +106,8 @@ def is_public(ip: str) -> bool:
 
 def read() -> list[HostAddress]:
     """Returns `classify` of the present state. Blocks for about a millisecond. Raises OSError."""
-    return classify(KernelState(links.all_links(), links.addresses(), links.default_routes(), links.neighbours()))
+    routes = links.default_routes()
+    return classify(KernelState(links.all_links(), links.addresses(), routes, links.neighbours(), links.subnet_routes()))
 
 
 def classify(state: KernelState) -> list[HostAddress]:
@@ -132,6 +136,7 @@ def classify(state: KernelState) -> list[HostAddress]:
             gateways=tuple(gateway for _, gateway in gateways),
             router_macs=tuple(sorted({state.neighbours[key] for key in gateways if key in state.neighbours})),
             preferred_seconds=address.preferred_seconds,
+            is_dynamic=_is_dynamic(address, state),
         )
         ranked.append((_rank(classified, routes), classified))
     ranked.sort(key=lambda entry: entry[0])
@@ -208,6 +213,13 @@ def _stability(address: Address) -> Stability:
     if address.is_deprecated:
         return Stability.DEPRECATED
     return Stability.STABLE
+
+
+def _is_dynamic(address: Address, state: KernelState) -> bool:
+    if not address.is_permanent or address.preferred_seconds != links.FOREVER:
+        return True
+    # A network manager adds an advertised address without a lifetime like a static one, but marks its route.
+    return SubnetRoute(str(address.with_prefix.network), address.link_index, links.RTPROT_RA) in state.subnet_routes
 
 
 def _is_reachable(address: Address, link: Link, routes: Sequence[DefaultRoute], state: KernelState) -> bool:

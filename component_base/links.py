@@ -20,14 +20,16 @@ from component_base.async_subprocesses import run_subprocess
 IFF_UP, IFF_LOOPBACK = 0x1, 0x8
 IFA_F_NODAD = 0x2
 MAIN_TABLE = 254
+#: The protocols of the routes that the kernel derives from addresses, and of those from router advertisements.
+RTPROT_KERNEL, RTPROT_RA = 2, 9
 #: The lifetime of an address that does not expire.
 FOREVER = 0xFFFFFFFF
 _IFF_POINTOPOINT, _IFF_LOWER_UP = 0x10, 0x10000
-_IFA_F_TEMPORARY, _IFA_F_DEPRECATED, _IFA_F_TENTATIVE = 0x1, 0x20, 0x40
+_IFA_F_TEMPORARY, _IFA_F_DEPRECATED, _IFA_F_TENTATIVE, _IFA_F_PERMANENT = 0x1, 0x20, 0x40, 0x80
 _RTM_GETLINK, _RTM_GETADDR, _RTM_GETROUTE, _RTM_GETNEIGH = 18, 22, 26, 30
 _IFLA_LINKINFO, _IFLA_INFO_KIND = 18, 1
 _IFA_CACHEINFO, _IFA_RT_PRIORITY, _IFA_PROTO = 6, 9, 11
-_RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_PREFSRC, _RTA_MULTIPATH = 4, 5, 6, 7, 9
+_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_PREFSRC, _RTA_MULTIPATH = 1, 4, 5, 6, 7, 9
 _RTN_UNICAST = 1
 _NDA_DST, _NDA_LLADDR = 1, 2
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_LINK, _IFLA_MASTER, _IFLA_LINK_NETNSID, _IFLA_TARGET_NETNSID = 1, 3, 5, 10, 37, 46
@@ -57,6 +59,8 @@ class Address(NamedTuple):
     #: Numbers with which a program can mark its addresses. Linux has `protocol` since 5.18.
     protocol: int = 0
     metric: int = 0
+    #: A program has added it without a lifetime. False for the kernel's own SLAAC addresses, whatever their lifetime.
+    is_permanent: bool = True
 
     @property
     def with_prefix(self) -> IPv4Interface | IPv6Interface:
@@ -86,6 +90,15 @@ class DefaultRoute(NamedTuple):
     source: str = ""
     metric: int = 0
     table: int = MAIN_TABLE
+
+
+class SubnetRoute(NamedTuple):
+    """One next hop of a unicast route that is no `DefaultRoute`."""
+
+    cidr: str
+    link_index: int
+    #: Who has added it, such as RTPROT_RA.
+    protocol: int = 0
 
 
 class Peer(NamedTuple):
@@ -132,6 +145,7 @@ def addresses(peer: Peer | None = None) -> list[Address]:
                 preferred_seconds=preferred,
                 protocol=_number(attributes, _IFA_PROTO),
                 metric=_number(attributes, _IFA_RT_PRIORITY),
+                is_permanent=bool(flags & _IFA_F_PERMANENT),
             )
             found.append(address)
     return sorted(found, key=lambda address: address.link_index)
@@ -166,6 +180,18 @@ def default_routes() -> list[DefaultRoute]:
         source, metric = _ip(attributes, _RTA_PREFSRC), _number(attributes, _RTA_PRIORITY)
         for index, gateway in _next_hops(attributes):
             found.append(DefaultRoute(version, index, gateway, source, metric, table))
+    return found
+
+
+def subnet_routes() -> list[SubnetRoute]:
+    """Returns the routes of all tables, except for the default routes."""
+    found = []
+    for header, attributes in _dump(_RTM_GETROUTE, bytes(12)):
+        family, prefix_length, protocol, route_type = struct.unpack("=BB3xBxB4x", header)
+        if family not in (socket.AF_INET, socket.AF_INET6) or prefix_length <= 1 or route_type != _RTN_UNICAST:
+            continue
+        cidr = f"{_ip(attributes, _RTA_DST)}/{prefix_length}"
+        found += [SubnetRoute(cidr, index, protocol) for index, _ in _next_hops(attributes)]
     return found
 
 

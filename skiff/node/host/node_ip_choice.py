@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from component_base import host_addresses
 from component_base.host_addresses import HostAddress, Owner, Stability
-from component_base.links import FOREVER
 from skiff.node.config.attachments import Attachment, Attachments
 
 #: The node IP of a cluster that is created without any network. RFC 2544 reserves it, so no real host has it.
@@ -65,11 +64,13 @@ def choose(identity: Identity, addresses: Sequence[HostAddress], scope: Scope) -
         if scope is Scope.SAME_NETWORK:
             uplinks = [address for address in uplinks if not address.is_public]
         return uplinks[0].ip if uplinks else identity.ip
+    if own is not None and (successor := _in_next_prefix(identity, candidates)):
+        return successor
     if own is not None and own.stability is Stability.STABLE:
-        current = identity.attachments.current
-        next_prefix = current.next_prefix if current is not None and current.ip == own.ip else ""
-        successors = (address.ip for address in candidates if prefix_of(address.ip) == next_prefix != "")
-        return next(successors, own.ip)
+        return own.ip
+    if own is not None and own.stability is Stability.DEPRECATED and scope is not Scope.ANY:
+        # Any host of the LAN can withdraw an IPv6 prefix and advertise another, so the routers must confirm that.
+        candidates = [address for address in candidates if prefix_of(address.ip) == prefix_of(own.ip)]
     for address in candidates:
         is_sibling = own is not None and (address.interface, address.subnet) == (own.interface, own.subnet)
         if is_sibling or _belongs_to(address, identity.attachments.current):
@@ -81,19 +82,22 @@ def choose(identity: Identity, addresses: Sequence[HostAddress], scope: Scope) -
 
 
 def rival_prefixes(identity: Identity, addresses: Sequence[HostAddress]) -> list[str]:
-    """Returns the public IPv6 prefixes that may have replaced that of the node IP, the most likely one first.
+    """Returns the IPv6 prefixes that may have replaced that of the node IP, the most likely one first.
 
     A router that restarts with another prefix often does not withdraw the old one, which then stays preferred for hours
     or days (RFC 8978). But there may as well be two routers, and any host of the LAN can advertise or withdraw a
     prefix. So the caller asks the routers.
     """
     own = host_addresses.find(addresses, identity.ip)
-    if identity.is_explicit or own is None or not prefix_of(own.ip) or own.preferred_seconds == FOREVER:
+    if identity.is_explicit or own is None or not prefix_of(own.ip) or not own.is_dynamic:
+        return []
+    # Routers need not advertise the prefix of a DHCPv6 lease, and then a Thread border router adds a local one.
+    if own.prefix_length == 128 and not own.is_public and own.stability is Stability.STABLE:
         return []
     rivals = []
     for address in _candidates(identity, addresses):
         is_other = prefix_of(address.ip) not in ("", prefix_of(own.ip))
-        if is_other and address.preferred_seconds < FOREVER and _belongs_to(address, identity.attachments.current):
+        if is_other and address.is_dynamic and _belongs_to(address, identity.attachments.current):
             rivals.append(prefix_of(address.ip))
     return list(dict.fromkeys(rivals))
 
@@ -106,8 +110,16 @@ def outlasting_prefixes(ip: str, addresses: Sequence[HostAddress]) -> set[str]:
 
 
 def prefix_of(ip: str) -> str:
-    """Returns the /64 of a public IPv6 address, or ""."""
-    return str(ip_network((ip, 64), strict=False)) if ":" in ip and host_addresses.is_public(ip) else ""
+    """Returns the /64 of an IPv6 address, or ""."""
+    return str(ip_network((ip, 64), strict=False)) if ":" in ip else ""
+
+
+def _in_next_prefix(identity: Identity, candidates: Sequence[HostAddress]) -> str:
+    """Returns the host's address in the prefix that the routers advertise instead of that of the node IP, or ""."""
+    current = identity.attachments.current
+    if current is None or current.ip != identity.ip or not current.next_prefix:
+        return ""
+    return next((address.ip for address in candidates if prefix_of(address.ip) == current.next_prefix), "")
 
 
 def _choose_elsewhere(identity: Identity, candidates: Sequence[HostAddress], scope: Scope) -> str:

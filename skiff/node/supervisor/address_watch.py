@@ -32,7 +32,7 @@ SETTLE_SECONDS = 10.0
 #: The kernel reports no answers of routers, so they are polled while something depends on them.
 POLL_SECONDS, RESYNC_SECONDS = 2.0, 30.0
 RETRY_SECONDS, MAX_RETRY_SECONDS = 15.0, 120.0
-#: How often the routers are asked while two public IPv6 prefixes exist side by side.
+#: How often the routers are asked while two IPv6 prefixes exist side by side.
 SOLICIT_SECONDS = 300.0
 #: Collects a burst of notifications.
 MIN_SYNC_SECONDS = 0.2

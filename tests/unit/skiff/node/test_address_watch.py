@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from component_base import host_addresses, route_monitor, router_advertisements
 from component_base.hosts import is_local_ip
+from component_base.links import FOREVER
 from skiff.health import addresses, api
 from skiff.lifecycle import user_contexts
 from skiff.node.config import node_state, settings, user_kubeconfig
@@ -230,6 +231,38 @@ def test_a_prefix_is_left_only_if_no_router_advertises_it(
         node.configure(second_ip="2001:db8:2::10")
         node.watch_for(4)
         assert "2001:db8:1::/64" in node.problems()["PoolOutsideNetwork"]
+
+
+@pytest.mark.parametrize("adds_address", ["kernel", "network manager"])
+def test_a_forged_prefix_with_infinite_lifetimes_is_not_taken_for_a_static_address(
+    node: Node, monkeypatch: pytest.MonkeyPatch, adds_address: str
+) -> None:
+    solicit = AsyncMock(return_value={"2001:db8:1::/64"})
+    monkeypatch.setattr(router_advertisements, "solicit", solicit)
+    node.add_ipv6()
+
+    def advertise() -> None:
+        option = struct.pack("!BBBBII4x16s", 3, 4, 64, 0xC0, FOREVER, FOREVER, IPv6Address("2001:db8:bad::").packed)
+        with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sock:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+            sock.sendto(struct.pack("!B15x", 134) + option, ("ff02::1", 0, 0, socket.if_nametoindex("eth0")))
+
+    def forged_ips() -> list[str]:
+        return [entry.ip for entry in node.host.do(host_addresses.read) if entry.is_usable and ":bad:" in entry.ip]
+
+    if adds_address == "kernel":
+        node.host.sh("cd /proc/sys/net/ipv6/conf/eth0; echo 2 > accept_ra; echo 0 > accept_dad")
+        node.router.do(advertise)
+    else:
+        node.host.ip("address add 2001:db8:bad::10/64 dev eth0 nodad noprefixroute")
+        node.host.ip("route add 2001:db8:bad::/64 dev eth0 proto ra")
+    (forged,) = eventually(forged_ips, "the address")
+    node.host.ip("address replace 2001:db8:1::10/64 dev eth0 nodad preferred_lft 0")
+    assert node.watch_for(24) == 0
+    assert solicit.called
+    node.configure(second_ip=forged)  # as after a boot while the router was down
+    node.host.ip("address replace 2001:db8:1::10/64 dev eth0 nodad preferred_lft 3000")
+    assert node.watch_for(24) == 1, "the node returns"
 
 
 def test_a_pool_that_the_network_has_left_is_a_problem_but_a_routed_one_is_not(node: Node) -> None:

@@ -18,7 +18,8 @@ VPN = HostAddress("10.8.0.2", 24, "tun0", is_tunnel=True)
 
 def lease(ip: str, router: str = HOME, interface: str = "eth0") -> HostAddress:
     length = 64 if ":" in ip else 24
-    return HostAddress(ip, length, interface, has_default_route=True, gateways=("gateway",), router_macs=(router,))
+    address = HostAddress(ip, length, interface, has_default_route=True, gateways=("gateway",), router_macs=(router,))
+    return replace(address, is_dynamic=True)
 
 
 def step(
@@ -83,7 +84,8 @@ def test_a_temporary_node_ip_is_exchanged_for_the_stable_one() -> None:
     [
         (lease("2001:db8:2::10"), 3600, True),
         (lease("2001:db8:2::10"), 600, True),  # the new prefix may have a shorter lifetime
-        (lease("2001:db8:2::10"), FOREVER, False),
+        (lease("2001:db8:2::10"), FOREVER, True),
+        (replace(lease("2001:db8:2::10"), is_dynamic=False), FOREVER, False),
         (lease("2001:db8:1::11"), 3600, False),
         (lease("fd00::10"), 3600, False),
         (lease("2001:db8:2::10", CAFE), 3600, False),
@@ -94,6 +96,30 @@ def test_another_prefix_is_only_a_reason_to_ask_the_routers(other: HostAddress, 
     node = step(created_at(own), [other, own], Scope.ANY)
     assert node.ip == own.ip
     assert rival_prefixes(node, [other, own]) == ["2001:db8:2::/64"] * is_rival
+
+
+@pytest.mark.parametrize("seconds", [9000, FOREVER])
+@pytest.mark.parametrize(("real", "forged"), [("2001:db8:1::10", "2001:db8:bad::10"), ("fd11::10", "fd66::10")])
+def test_a_withdrawn_prefix_is_left_only_if_the_routers_confirm_it(real: str, forged: str, seconds: int) -> None:
+    own, other = replace(lease(real), preferred_seconds=3000), replace(lease(forged), preferred_seconds=seconds)
+    node, addresses = created_at(own), [other, replace(own, stability=Stability.DEPRECATED, preferred_seconds=0)]
+    assert step(node, addresses).ip == step(node, addresses, Scope.UPLINK).ip == real
+    assert step(node, addresses, Scope.ANY).ip == forged
+    moved = step(node, addresses, advertised=prefix_of(forged))
+    assert moved.ip == forged
+    assert step(moved, [other, own], advertised=prefix_of(real)).ip == real, "the router is back"
+
+
+@pytest.mark.parametrize(
+    ("own", "other"),
+    [
+        (replace(lease("2001:db8:1::10"), is_dynamic=False), lease("2001:db8:2::10")),
+        (replace(lease("fd11::10"), prefix_length=128), lease("fd66::10")),
+    ],
+    ids=["static", "local DHCPv6 lease"],
+)
+def test_an_address_that_needs_no_advertisement_is_not_left_for_one(own: HostAddress, other: HostAddress) -> None:
+    assert step(created_at(own), [other, own], advertised=prefix_of(other.ip)).ip == own.ip
 
 
 def test_abandoned_prefixes_are_known_while_the_host_has_them() -> None:

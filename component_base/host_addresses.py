@@ -107,7 +107,9 @@ def is_public(ip: str) -> bool:
 def read() -> list[HostAddress]:
     """Returns `classify` of the present state. Blocks for about a millisecond. Raises OSError."""
     routes = links.default_routes()
-    return classify(KernelState(links.all_links(), links.addresses(), routes, links.neighbours(), links.subnet_routes()))
+    return classify(
+        KernelState(links.all_links(), links.addresses(), routes, links.neighbours(), links.subnet_routes())
+    )
 
 
 def classify(state: KernelState) -> list[HostAddress]:

@@ -30,7 +30,7 @@ _RTM_GETLINK, _RTM_GETADDR, _RTM_GETROUTE, _RTM_GETNEIGH = 18, 22, 26, 30
 _IFLA_LINKINFO, _IFLA_INFO_KIND = 18, 1
 _IFA_CACHEINFO, _IFA_RT_PRIORITY, _IFA_PROTO = 6, 9, 11
 _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_PREFSRC, _RTA_MULTIPATH = 1, 4, 5, 6, 7, 9
-_RTN_UNICAST = 1
+_RTN_UNICAST, _RTM_F_CLONED = 1, 0x200
 _NDA_DST, _NDA_LLADDR = 1, 2
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_LINK, _IFLA_MASTER, _IFLA_LINK_NETNSID, _IFLA_TARGET_NETNSID = 1, 3, 5, 10, 37, 46
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_LABEL, _IFA_TARGET_NETNSID = 1, 2, 3, 10
@@ -187,8 +187,10 @@ def subnet_routes() -> list[SubnetRoute]:
     """Returns the routes of all tables, except for the default routes."""
     found = []
     for header, attributes in _dump(_RTM_GETROUTE, bytes(12)):
-        family, prefix_length, protocol, route_type = struct.unpack("=BB3xBxB4x", header)
+        family, prefix_length, protocol, route_type, flags = struct.unpack("=BB3xBxBI", header)
         if family not in (socket.AF_INET, socket.AF_INET6) or prefix_length <= 1 or route_type != _RTN_UNICAST:
+            continue
+        if flags & _RTM_F_CLONED:  # an ICMP error from any host can create such a cache entry
             continue
         cidr = f"{_ip(attributes, _RTA_DST)}/{prefix_length}"
         found += [SubnetRoute(cidr, index, protocol) for index, _ in _next_hops(attributes)]

@@ -1,7 +1,8 @@
-"""Builds the nftables table that keeps hosts outside the cluster away from pod IPs and cluster IPs. Pure.
+"""Builds the nftables table that keeps outside hosts from reaching pod and cluster IPs or posing as pods. Pure.
 
 A node forwards packets, so any neighbour could otherwise route these networks to it. Whatever is published has another
-address, and reaches its pod by DNAT.
+address, and reaches its pod by DNAT. The host's firewall, NetworkPolicies, HAProxy's ports and the DNS server trust
+source addresses in the pod CIDR, so these are checked whoever has access.
 
 The rules run after routing. In `prerouting`, br_netfilter also shows the frames of the host's other bridges, where
 containers or VMs may use the same CIDRs, as a kind cluster does.
@@ -10,6 +11,7 @@ containers or VMs may use the same CIDRs, as a kind cluster does.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 
+from component_base.links import SubnetRoute
 from contracts.pod_network import ACCESS_TABLE, HOST_GW, WIREGUARD, PeerRecord
 from kube_proxy.pod_network.packet_filter import address_family, device_set
 from kube_proxy.pod_network.plan import NetworkPlan
@@ -17,22 +19,70 @@ from kube_proxy.rules.base import MASQUERADE_MARK
 
 DELETE_TABLE_SCRIPT = f"add table {ACCESS_TABLE}\ndelete table {ACCESS_TABLE}\n"
 CHAIN = "from-outside"
+#: The table always has this chain.
+SOURCE_CHAIN = "pod-sources"
+#: A chain's name, its hook if it has one, and its rules.
+Chain = tuple[str, str, list[str]]
 
 
 def table_script(
     plan: NetworkPlan,
-    allowed: Sequence[str],
+    allowed: Sequence[str] | None,
     *,
     control_plane: Mapping[str, PeerRecord],
     cluster_cidrs: Sequence[str],
     service_cidrs: Sequence[str],
     devices: Sequence[str],
+    overlaps: Sequence[SubnetRoute],
 ) -> str:
     """Returns the nft script that replaces the table.
 
-    `allowed` has the CIDRs of other permitted clients. `devices` are the pod bridge and the tunnels.
+    `allowed` has the CIDRs of other permitted clients, or is None if all have access. `devices` are the pod bridge and
+    the tunnels. `overlaps` are the host's routes to other networks that use addresses of the pod CIDR.
     """
     inside = device_set(("lo", *devices))
+    chains = _source_chains(plan, cluster_cidrs, inside, overlaps)
+    if allowed is not None:
+        chains += _destination_chains(plan, allowed, control_plane, cluster_cidrs, service_cidrs, inside)
+    lines = [f"add table {ACCESS_TABLE}"]
+    for name, hook, rules in chains:
+        if rules:
+            lines.append(f"add chain {ACCESS_TABLE} {name} {hook}")
+            lines += [f"add rule {ACCESS_TABLE} {name} {rule}" for rule in rules]
+    return DELETE_TABLE_SCRIPT + "\n".join([*lines, ""])
+
+
+def _source_chains(
+    plan: NetworkPlan, cluster_cidrs: Sequence[str], inside: str, overlaps: Sequence[SubnetRoute]
+) -> list[Chain]:
+    """Returns the chains that drop new connections from the pod CIDR on interfaces that lead to no such address."""
+    untunneled = [cidr for path in plan.paths if path.hop.transport == HOST_GW for cidr in path.peer.cidrs]
+    check, incoming = ["ct state { established, related } accept"], list[str]()
+    for cidr in cluster_cidrs:
+        ip = address_family(cidr)
+        incoming.append(f"{ip} saddr {cidr} iifname != {inside} goto {SOURCE_CHAIN}")
+        if pods := _cidr_set(untunneled, ip):
+            check.append(f"{ip} saddr {pods} accept")
+    check += [f"iif {route.link_index} {address_family(route.cidr)} saddr {route.cidr} accept" for route in overlaps]
+    # br_netfilter shows the frames within other bridges here, too.
+    bridged = f'meta iifkind "bridge" meta oifkind "bridge" oifname != {inside} accept'
+    forward = [*(f"ct status dnat {rule}" for rule in incoming), bridged, *incoming]
+    return [
+        (SOURCE_CHAIN, "", [*check, "counter drop"]),
+        ("sources-forward", "{ type filter hook forward priority -116 ; }", forward),
+        ("sources-input", "{ type filter hook input priority -116 ; }", incoming),
+    ]
+
+
+def _destination_chains(
+    plan: NetworkPlan,
+    allowed: Sequence[str],
+    control_plane: Mapping[str, PeerRecord],
+    cluster_cidrs: Sequence[str],
+    service_cidrs: Sequence[str],
+    inside: str,
+) -> list[Chain]:
+    """Returns the chains that admit only the cluster and `allowed` to pod IPs and cluster IPs."""
     sources = [*allowed, *_untunneled_sources(plan, control_plane)]
     own = control_plane.get(plan.own.name)
     node_ips = plan.own.node_ips or (own.node_ips if own else ())
@@ -51,17 +101,12 @@ def table_script(
     forward.append(f"ct original ip daddr 127.0.0.0/8 iifname != {inside} oifname {inside} drop")
     forward.append("ct status dnat accept")
     forward += [f"{address_family(cidr)} daddr {cidr} oifname {inside} goto {CHAIN}" for cidr in cluster_cidrs]
-    lines = [f"add table {ACCESS_TABLE}"]
-    for name, hook, rules in (
+    return [
         (CHAIN, "", [*check, "counter drop"]),
         ("filter-forward", "{ type filter hook forward priority -115 ; }", forward),
         ("filter-input", "{ type filter hook input priority -115 ; }", incoming),
         ("nat-postrouting", "{ type nat hook postrouting priority 99 ; }", snat),
-    ):
-        if rules:
-            lines.append(f"add chain {ACCESS_TABLE} {name} {hook}")
-            lines += [f"add rule {ACCESS_TABLE} {name} {rule}" for rule in rules]
-    return DELETE_TABLE_SCRIPT + "\n".join([*lines, ""])
+    ]
 
 
 def _untunneled_sources(plan: NetworkPlan, control_plane: Mapping[str, PeerRecord]) -> Iterator[str]:

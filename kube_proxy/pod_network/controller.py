@@ -30,6 +30,7 @@ from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import access_filter, packet_filter, wireguard, wireguard_keys
 from kube_proxy.pod_network.dataplane import Dataplane
 from kube_proxy.pod_network.node_reporter import NodeReporter
+from kube_proxy.pod_network.overlaps import overlapping_routes
 from kube_proxy.pod_network.peers import Peer, find_peers
 from kube_proxy.pod_network.plan import NetworkPlan, plan_network
 from kube_proxy.views import Node, ServiceCIDR
@@ -165,7 +166,7 @@ class PodNetworkController:
         if backend not in pod_network.BACKENDS:
             errors.add(f"{BACKEND_KEY} {backend!r} in ConfigMap kube-system/{SETTINGS} is unknown, and is ignored")
             if self._plan is None:
-                Safeguard.POD_ACCESS.record(failed=ACCESS_KEY in data)
+                Safeguard.POD_ACCESS.record(failed=True)
                 await self._report(replace(self._status, errors=tuple(errors)))
                 return
             backend = self._plan.backend  # removed nodes must still lose access, and a flushed filter must return
@@ -229,23 +230,28 @@ class PodNetworkController:
         return await self._write_table(plan, Safeguard.TUNNEL_FILTER, NFT_TABLE, script, is_needed)
 
     async def _apply_access_filter(self, plan: NetworkPlan, data: Mapping[str, str]) -> None:
-        """Updates the nftables table that keeps hosts outside the cluster away from pod IPs and cluster IPs."""
+        """Updates the nftables table that keeps outside hosts from reaching unpublished addresses or posing as pods."""
         try:
             allowed = pod_network.parse_pod_access(data.get(ACCESS_KEY, pod_network.ACCESS_ALL))
         except ValueError as error:
             plan.errors.add(f"{ACCESS_KEY} in ConfigMap kube-system/{SETTINGS} is invalid, and allows nobody: {error}")
             allowed = ()
-        script = access_filter.DELETE_TABLE_SCRIPT
-        if allowed is not None:
-            script = access_filter.table_script(
-                plan,
-                allowed,
-                control_plane=pod_network.control_plane_records(data),
-                cluster_cidrs=self._host.cluster_cidrs,
-                service_cidrs=[cidr for entry in self._service_cidrs.values() for cidr in entry.spec.cidrs],
-                devices=(self._host.bridge, pod_network.VXLAN_DEVICE, self._dataplane.wireguard.name),
-            )
-        await self._write_table(plan, Safeguard.POD_ACCESS, ACCESS_TABLE, script, is_needed=allowed is not None)
+        node_ips = (plan.record.address, *plan.own.node_ips)
+        try:
+            overlaps = await asyncio.to_thread(overlapping_routes, self._host.cluster_cidrs, node_ips)
+        except OSError as error:
+            plan.errors.add(f"cannot read this host's routes: {error}")
+            overlaps = []
+        script = access_filter.table_script(
+            plan,
+            allowed,
+            control_plane=pod_network.control_plane_records(data),
+            cluster_cidrs=self._host.cluster_cidrs,
+            service_cidrs=[cidr for entry in self._service_cidrs.values() for cidr in entry.spec.cidrs],
+            devices=(self._host.bridge, pod_network.VXLAN_DEVICE, self._dataplane.wireguard.name),
+            overlaps=overlaps,
+        )
+        await self._write_table(plan, Safeguard.POD_ACCESS, ACCESS_TABLE, script, is_needed=True)
 
     async def _write_table(
         self, plan: NetworkPlan, safeguard: Safeguard, table: str, script: str, is_needed: bool

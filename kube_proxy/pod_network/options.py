@@ -77,7 +77,7 @@ def pod_network_tasks(
     )
     controller.on_external_ips = on_external_ips
     first_syncs.append(controller.first_sync)
-    for table, chain in ((NFT_TABLE, "filter-input"), (ACCESS_TABLE, access_filter.CHAIN)):
+    for table, chain in ((NFT_TABLE, "filter-input"), (ACCESS_TABLE, access_filter.SOURCE_CHAIN)):
         result[f"monitor of {table}"] = partial(watch_chain, table.split()[1], chain, controller.resync)
     result["monitor of routes"] = partial(watch_network, ROUTE_PROTOCOL, controller.resync)
     return result | {"pod network": controller.run, "Node updates": reporter.run, "events": recorder.run}

@@ -31,7 +31,7 @@ CONSEQUENCES = {
         "run `modprobe br_netfilter`, and set the sysctls net.bridge.bridge-nf-call-iptables and -ip6tables to 1",
     ),
     Safeguard.POD_ACCESS: (
-        "its rules cannot be written, so hosts outside the cluster may reach pod IPs and cluster IPs",
+        "its rules cannot be written, so hosts outside the cluster may pose as pods, and reach pod and cluster IPs",
         _NFTABLES,
     ),
     Safeguard.TUNNEL_FILTER: (

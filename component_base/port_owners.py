@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 #: The state of a socket that accepts: LISTEN for TCP; UDP sockets without a peer have 7 (TCP_CLOSE).
 _LISTEN_STATES = {"tcp": "0A", "udp": "07"}
@@ -13,10 +14,18 @@ _LISTEN_STATES = {"tcp": "0A", "udp": "07"}
 WILDCARD_ADDRESSES = ("0.0.0.0", "::")
 
 
+class ListeningSocket(NamedTuple):
+    address: str
+    port: int
+    inode: str
+    #: The user who has created it.
+    uid: int
+
+
 def find_listening_process(protocol: str, port: int, addresses: Iterable[str], proc: Path = Path("/proc")) -> str:
     """Returns `NAME (pid N)` of the process that listens on the port at any of the addresses, or "". Blocks."""
     candidates = {*addresses, *WILDCARD_ADDRESSES}
-    for address, local_port, inode in listening_sockets(protocol, proc):
+    for address, local_port, inode, _ in listening_sockets(protocol, proc):
         if local_port == port and address in candidates:
             for directory in proc.iterdir():
                 if not directory.name.isdigit():
@@ -28,8 +37,8 @@ def find_listening_process(protocol: str, port: int, addresses: Iterable[str], p
     return ""
 
 
-def listening_sockets(protocol: str, proc: Path = Path("/proc")) -> Iterator[tuple[str, int, str]]:
-    """Yields (address, port, inode) of each listening TCP or unconnected UDP socket. Blocks."""
+def listening_sockets(protocol: str, proc: Path = Path("/proc")) -> Iterator[ListeningSocket]:
+    """Yields each listening TCP or unconnected UDP socket. Blocks."""
     if protocol not in _LISTEN_STATES:
         return
     for table in (protocol, f"{protocol}6"):
@@ -38,7 +47,7 @@ def listening_sockets(protocol: str, proc: Path = Path("/proc")) -> Iterator[tup
                 fields = line.split()
                 if fields[3] == _LISTEN_STATES[protocol]:
                     address, _, port = fields[1].partition(":")
-                    yield _parse_hex_address(address), int(port, 16), fields[9]
+                    yield ListeningSocket(_parse_hex_address(address), int(port, 16), fields[9], int(fields[7]))
 
 
 def _parse_hex_address(text: str) -> str:

@@ -7,20 +7,27 @@ Users choose `externalIPs` freely, and so could hijack other traffic. Therefore 
 - the addresses of other nodes, which know their own ports.
 
 A node also serves load balancers on its secondary addresses, such as that of a VPN, unless a local process listens.
+An ordinary user's process does not count at the ports of Ingresses and Gateways, or it could take their traffic.
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import cached_property
 from ipaddress import ip_address
+from pathlib import Path
 
 from component_base import host_addresses
 from component_base.host_addresses import HostAddress
 from component_base.hosts import is_local_ip
 from component_base.port_owners import WILDCARD_ADDRESSES, listening_sockets
+from component_base.processes import read_text_or_empty
 from kube_proxy.intervals import cidr_span
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import ServicePort
+
+#: UID_MIN of login.defs(5). The UIDs below it belong to root and to system services.
+FIRST_ORDINARY_UID = 1000
+_UNPRIVILEGED_PORT_START = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 
 
 @dataclass(frozen=True)
@@ -85,6 +92,12 @@ class ReservedAddresses:
 
     @cached_property
     def _listening(self) -> set[tuple[str, str, int]]:
-        return {
-            (protocol, address, port) for protocol in ("tcp", "udp") for address, port, _ in listening_sockets(protocol)
-        }
+        """The (protocol, address, port) of the sockets that come before Services."""
+        first_unprivileged_port = int(read_text_or_empty(_UNPRIVILEGED_PORT_START) or 0)
+        found = set()
+        for protocol in ("tcp", "udp"):
+            for listener in listening_sockets(protocol):
+                is_privileged = listener.uid < FIRST_ORDINARY_UID or listener.port < first_unprivileged_port
+                if is_privileged or (protocol, listener.port) not in self.ingress_ports:
+                    found.add((protocol, listener.address, listener.port))
+        return found

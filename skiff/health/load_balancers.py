@@ -96,7 +96,7 @@ def _wildcard_ports() -> str:
     ports = {
         (port, protocol)
         for protocol in ("tcp", "udp")
-        for address, port, _ in listening_sockets(protocol)
+        for address, port, *_ in listening_sockets(protocol)
         if address in WILDCARD_ADDRESSES
     }
     return ", ".join(f"{port}/{protocol.upper()}" for port, protocol in sorted(ports)[:30])

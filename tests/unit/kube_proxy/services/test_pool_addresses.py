@@ -1,6 +1,7 @@
 """What an outside client reaches at a node's addresses, with the real proxier, nftables and netlink."""
 
 import asyncio
+import ctypes
 import json
 import select
 import socket
@@ -292,6 +293,41 @@ def test_a_control_plane_node_without_pods_reaches_haproxy_in_both_families(site
     record = PeerRecord("192.0.2.3", secondIP="fd00::3").encode()
     site.start(**{"loadBalancerPorts": "services", PEER_PREFIX + "server": record})
     assert site.connects(site.client, site.node_ip, 10285)
+
+
+@pytest.mark.parametrize(
+    ("namespace", "port", "uid", "is_redirected"),
+    [
+        ("skiff-ingress", 8443, 4711, True),
+        ("skiff-ingress", 8443, 0, False),
+        ("skiff-ingress", 8443, 33, False),
+        ("skiff-ingress", 443, 4711, False),  # the owner has given it CAP_NET_BIND_SERVICE
+        ("x", 8443, 4711, False),
+    ],
+)
+def test_an_ordinary_user_cannot_take_a_gateways_port_at_a_secondary_address(
+    namespace: str, port: int, uid: int, is_redirected: bool
+) -> None:
+    def create_socket() -> socket.socket:
+        libc = ctypes.CDLL(None)
+        libc.setfsuid(uid)  # of this thread only; it becomes the socket's owner
+        try:
+            return socket.socket()
+        finally:
+            libc.setfsuid(0)
+
+    with ExitStack() as stack:
+        site = Site(stack, v6=False)
+        site.node.ip("address add 192.0.2.99/24 dev eth0")
+        local = stack.enter_context(site.node.do(create_socket))
+        local.bind(("192.0.2.99", port))
+        local.listen()
+        site.service(f"{namespace}/gateway", site.node_ip, {f"tcp/{port}": (site.pod_ip, SERVICE_TARGET)})
+        with site.node.entered():  # /proc/net has the sockets of the main thread's network
+            site.configure()
+        assert site.connects(site.client, "192.0.2.99", port)
+        backend = site.servers["tcp", SERVICE_TARGET]
+        assert select.select([local, backend], [], [], 30)[0] == [backend if is_redirected else local]
 
 
 def test_deleting_the_settings_changes_no_port(site: Site) -> None:

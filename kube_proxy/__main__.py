@@ -255,7 +255,8 @@ async def serve(values: FlagValues, stop: asyncio.Event) -> int:
         tasks |= new_pod_tasks(Path(socket), networks, policies, clock)
     if directory := values["http-proxy-dir"]:
         log_file = Path(values["access-log-file"]) if values["access-log-file"] else None
-        http = create_http_proxy(Path(directory), client, informers, clock, node, has_v6, log_file)
+        ip_versions = tuple(6 if network.v6 else 4 for network in networks)
+        http = create_http_proxy(Path(directory), client, informers, clock, node, ip_versions, log_file)
         first_syncs.append(http.first_sync)
         tasks["Ingresses"] = partial(http.run, informers)
     if values["secure-metrics-address"]:

@@ -86,8 +86,8 @@ class HaproxySetup:
     group: str = ""
     #: Ports that other processes use; their listeners are skipped.
     ports_in_use: frozenset[int] = frozenset()
-    #: Whether clients come by IPv6, too.
-    v6: bool = False
+    #: The cluster's IP versions. In any other, no rules would guard the ports.
+    ip_versions: tuple[int, ...] = (4,)
     #: The CIDRs whose forwarding headers are accepted.
     trusted_proxies: tuple[str, ...] = ()
     #: The CIDRs of clients that no route serves.
@@ -97,7 +97,8 @@ class HaproxySetup:
 
     def public_bind(self, port: int) -> str:
         """Returns the `bind` argument of a port. `rules/listener_guard.py` recognizes the socket by `transparent`."""
-        return f":{port},:::{port} v6only transparent" if self.v6 else f":{port} transparent"
+        addresses = ",".join(f"{'::' if version == 6 else ''}:{port}" for version in sorted(self.ip_versions))
+        return f"{addresses} v6only transparent" if 6 in self.ip_versions else f"{addresses} transparent"
 
     def internal_bind(self, name: str) -> str:
         """Returns the `bind` argument of a Unix socket over which HAProxy connects to itself."""

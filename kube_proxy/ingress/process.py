@@ -248,11 +248,11 @@ class HaproxyProcess:
         self._pid_file.unlink(missing_ok=True)
 
 
-def can_bind(port: int, v6: bool) -> bool:
-    """Returns whether a TCP port is free on all addresses of IPv4, and with `v6` also of IPv6."""
+def can_bind(port: int, ip_versions: Collection[int]) -> bool:
+    """Returns whether a TCP port is free on all addresses of these IP versions."""
     try:
-        for address in ("0.0.0.0", "::") if v6 else ("0.0.0.0",):
-            listen(address, port).close()
+        for version in ip_versions:
+            listen("::" if version == 6 else "0.0.0.0", port).close()
     except OSError:
         return False
     return True

@@ -204,7 +204,7 @@ class HttpProxy:
         """Waits for new routes or endpoints, or until a skipped port is free. A failed reload would pause all ports."""
         while self._applied is not None and (ports := self._applied.setup.ports_in_use):
             await wait_at_most(PORT_POLL_SECONDS, self._dirty, self._clock)
-            if any(can_bind(port, self._setup.v6) for port in ports):
+            if any(can_bind(port, self._setup.ip_versions) for port in ports):
                 self._has_new_routes = True
                 self._dirty.set()
             if self._dirty.is_set():
@@ -445,12 +445,12 @@ def create_http_proxy(
     informers: InformerFactory,
     clock: Clock,
     node: str,
-    v6: bool = False,
+    ip_versions: tuple[int, ...],
     access_log_file: Path | None = None,
 ) -> HttpProxy:
     """Creates this node's ingress proxy. Call it before the informers run."""
     user, group = worker_identity()
-    setup = HaproxySetup(str(directory), os.cpu_count() or 1, user, group, v6=v6)
+    setup = HaproxySetup(str(directory), os.cpu_count() or 1, user, group, ip_versions=ip_versions)
     selector = {"fieldSelector": f"metadata.name={ingress_settings.CONFIG_MAP}"}
     settings = Informer(client, ingress_settings.CONFIG_MAPS, ConfigMap, clock, selector)
     proxy = HttpProxy(

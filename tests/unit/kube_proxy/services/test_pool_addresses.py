@@ -4,10 +4,12 @@ import asyncio
 import ctypes
 import json
 import select
+import shutil
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
+from operator import eq
 from typing import Any
 
 import pytest
@@ -20,6 +22,9 @@ from component_base.tasks import wait_for_first
 from contracts.ingress_settings import CONFIG_MAP, CONFIG_MAPS
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
 from contracts.pod_network import PEER_PREFIX, PeerRecord
+from contracts.routes import ProxyListener, RoutesDocument
+from kube_proxy.ingress import haproxy
+from kube_proxy.ingress.process import HaproxyProcess
 from kube_proxy.nft import NftablesClient
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.services.api_address import reset_connections
@@ -32,7 +37,7 @@ from kubeclient.rest import WatchEvent
 from skiff.node.addons import api_address
 from tests.support.hosts.host import Host, network_host
 from tests.support.port_scan import lan_addresses, listening_ports, scan
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, until
 from tests.unit.kube_proxy.services.test_proxier import NODES, SERVICES, SLICES, VIEWS
 from tests.unit.kubeclient.memory_api import MemoryApi
 
@@ -328,6 +333,35 @@ def test_an_ordinary_user_cannot_take_a_gateways_port_at_a_secondary_address(
         assert site.connects(site.client, "192.0.2.99", port)
         backend = site.servers["tcp", SERVICE_TARGET]
         assert select.select([local, backend], [], [], 30)[0] == [backend if is_redirected else local]
+
+
+@pytest.mark.skipif(not shutil.which("haproxy"), reason="needs haproxy")
+def test_haproxy_is_closed_in_the_ip_family_that_the_cluster_lacks(
+    site: Site, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    prefix, length = ("192.0.2.", "24") if site.v6 else ("fd00::", "64 nodad")
+    for number, host in enumerate((site.node, site.client), 1):
+        host.ip(f"address add {prefix}{number}/{length} dev eth0")
+    site.service("skiff-ingress/internal", site.gateway, {"tcp/80": (site.node_ip, 10290)})
+    site.configure(loadBalancerPorts="services")
+    process = HaproxyProcess(tmp_path_factory.mktemp("proxy"))
+
+    async def check() -> None:
+        try:
+            # It starts with both families, as an earlier version did.
+            for versions, is_open in (((4, 6), True), ((6,) if site.v6 else (4,), False)):
+                setup = haproxy.HaproxySetup(str(process.directory), ip_versions=versions)
+                config = haproxy.build_config([RoutesDocument((ProxyListener(10290),))], lambda backend: (), setup)
+                process.write_files({**config.files, haproxy.CONFIG_FILE: config.render()})
+                await process.validate_config()
+                await process.start_or_reload()
+                await until(partial(site.connects, site.client, f"{prefix}1", 10290), accept=partial(eq, is_open))
+                assert not site.connects(site.client, site.node_ip, 10290)
+                assert site.connects(site.client, site.gateway, 80)
+        finally:
+            await process.stop()
+
+    site.node.do(lambda: asyncio.run(check()))
 
 
 def test_deleting_the_settings_changes_no_port(site: Site) -> None:

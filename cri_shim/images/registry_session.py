@@ -203,6 +203,16 @@ class RegistrySession:
         realm = httpx.URL(challenge.get("realm", ""))
         if realm.scheme not in ("http", "https"):
             raise RegistryError(f"registry {self.endpoint.host} names no valid token service", denied=True)
+        # A mirror's own password is configured as a header. httpx drops this one on redirects to other hosts.
+        configured = httpx.Headers(self.endpoint.headers).get("authorization")
+        headers = {"Authorization": configured} if configured and credentials is self._credentials else {}
+        has_secret = credentials.identity_token or credentials.username or headers
+        if has_secret and not self._may_receive_credentials(realm):
+            raise RegistryError(
+                f"registry {self.endpoint.host} names the token service {realm.host} with plain HTTP, which would "
+                "expose the credentials; give the registry an https:// URL as its token realm",
+                denied=True,
+            )
         client = await self._client(realm)
         project = self._root.path.partition("/v2/")[2]
         repository = f"{project}/{self._reference.repository}".lstrip("/")
@@ -214,12 +224,15 @@ class RegistrySession:
             return await client.post(realm, data={**form, **service, "scope": scope}, extensions={REFERRER: referrer})
         url = realm.copy_merge_params({**service, "scope": scope.split()})
         login = (credentials.username, credentials.password) if credentials.username else None
-        # A mirror's own password is configured as a header. httpx drops this one on redirects to other hosts.
-        configured = httpx.Headers(self.endpoint.headers).get("authorization")
-        headers = {"Authorization": configured} if configured and credentials is self._credentials else {}
         return await client.get(
             url, auth=login, headers=headers, follow_redirects=True, extensions={REFERRER: referrer}
         )
+
+    def _may_receive_credentials(self, realm: httpx.URL) -> bool:
+        """Returns whether a token service protects credentials as well as the owner demands of the endpoint."""
+        if realm.scheme == "https" or is_loopback(realm.host):
+            return True
+        return self._root.scheme == "http" or self.endpoint.skip_verify or self.endpoint.is_local
 
     def _status_error(self, response: httpx.Response, body: bytes) -> RegistryError:
         code = response.status_code

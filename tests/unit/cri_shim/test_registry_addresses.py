@@ -5,12 +5,17 @@ All servers listen on loopback. A remote one is reached through an HTTP proxy, o
 
 import asyncio
 import socket
+import ssl
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.proxyable_addresses import is_proxyable_ip
+from component_base.tls_contexts import load_key_pair
 from cri_shim.images.image_documents import BlobDescriptor
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_client import RegistryClient
@@ -170,3 +175,33 @@ async def test_a_registry_whose_name_means_this_host_works(network: Network) -> 
 async def test_names_that_only_the_proxy_knows_work(network: Network, way: str) -> None:
     await network.read_blob(way, "unresolvable.test", "storage.test")
     assert network.reached_target()
+
+
+@pytest.mark.parametrize(
+    ("credentials", "options", "is_allowed"),
+    [
+        (RegistryCredentials("me", "secret"), {}, False),
+        (RegistryCredentials(identity_token="refresh"), {}, False),
+        (RegistryCredentials(), {"headers": {"Authorization": "Basic configured"}}, False),
+        (RegistryCredentials(), {}, True),
+        (RegistryCredentials("me", "secret"), {"skip_verify": True}, True),
+    ],
+)
+async def test_a_registry_with_tls_cannot_send_credentials_to_a_token_service_without_it(
+    network: Network, tmp_path: Path, credentials: RegistryCredentials, options: dict[str, Any], is_allowed: bool
+) -> None:
+    ca = CertificateAuthority.create("test")
+    pair = ca.issue("nas.test", dns=["nas.test"], usages=CertificateUsage.SERVER)
+    (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    load_key_pair(context, pair.certificate + pair.key)
+    network.server.handler = referring("realm", f"http://nas.test:{network.port}/target", "")
+    async with await asyncio.start_server(network.server.serve, LAN, 0, ssl=context) as listener:
+        host = f"nas.test:{listener.sockets[0].getsockname()[1]}"
+        endpoint = RegistryEndpoint(f"https://{host}/v2", ca_files=[str(tmp_path / "ca.crt")], **options)
+        client = RegistryClient(parse_reference(f"{host}/app:1"), credentials, [endpoint])
+        with nullcontext() if is_allowed else pytest.raises(RegistryError, match="with plain HTTP"):
+            async with client.blob(BlobDescriptor("sha256:1", len(TOKEN))) as chunks:
+                assert b"".join([chunk async for chunk in chunks]) == TOKEN
+        await client.close()
+    assert network.reached_target() == is_allowed

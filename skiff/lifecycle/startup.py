@@ -272,11 +272,11 @@ async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, report: R
     user_contexts.record(layout)
     if previous is not None and previous.node_ips != node.node_ips:
         await _announce_move(previous, node, layout, report)
+    directories.prepare(node, layout, report)
     addresses = host_addresses.read()
     if not all(node_ip.is_assigned(ip, addresses) for ip in node.node_ips):
-        for ip in fallback_address.reconcile(node.node_ips):
+        for ip in fallback_address.reconcile(layout, node.node_ips):
             report(f"no network interface has the node IP {ip}: for now, only this host can reach this node there")
-    directories.prepare(node, layout, report)
     pool_file.apply(node, layout, report)
     standard_files.install(node, layout, report)
     settings.save(layout.settings, node)

@@ -69,7 +69,7 @@ def release(layout: Layout) -> None:
     for family, table in (("-4", "default"), ("-6", "main")):
         with suppress(OSError):
             links.run_ip(family, "route", "flush", "table", table, "proto", str(service_routes.PROTOCOL))
-    fallback_address.reconcile()
+    fallback_address.reconcile(layout)
 
 
 def _remove_host_ports(layout: Layout) -> None:

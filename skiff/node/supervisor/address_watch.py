@@ -169,7 +169,7 @@ class AddressWatch:
         """Updates fallback addresses, routes and records. A failure is logged once, and prevents nothing else."""
         errors = set()
         try:
-            fallback_address.reconcile(node.node_ips)
+            fallback_address.reconcile(self._layout, node.node_ips)
         except CommandError as error:
             errors.add(str(error))
         errors |= {f"this host cannot reach cluster IPs: {error}" for error in service_routes.ensure(node)}

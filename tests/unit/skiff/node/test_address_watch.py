@@ -114,7 +114,7 @@ def test_a_new_lease_is_followed_once_it_has_lasted(node: Node) -> None:
 def test_unprivileged_container_warns_once(
     node: Node, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(fallback_address, "ARP_IGNORE", Path("/proc/sys/not-there"))
+    monkeypatch.setattr(fallback_address, "INTERFACE_SYSCTLS", Path("/proc/sys/not-there"))
     node.lease()
     node.watch_for(12)
     assert caplog.text.count("cannot add it to the loopback interface") == 1

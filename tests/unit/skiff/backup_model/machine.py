@@ -66,6 +66,8 @@ class BackupMachine(RuleBasedStateMachine):
         #: The snapshots that this cluster must leave alone, and those that it may leave.
         self.foreign: set[str] = set()
         self.abandoned: set[str] = set()
+        #: By ID, the snapshots of lost backups, also shared ones. They may stay until the owner deletes that backup.
+        self.remains: dict[str, set[str]] = {}
         #: By volume, the date at which its PVC got another.
         self.replaced: dict[str, int] = {}
         #: By schedule, those of them whose replacement one of its backups has seen.
@@ -196,7 +198,8 @@ class BackupMachine(RuleBasedStateMachine):
             limit = model.most_backups(schedule.policy, backups, date, len(predecessors) + len(restored))
             assert len(backups) <= limit, "too many backups stay"
         if not self.cluster.lost_node:
-            used = self.foreign.union(self.abandoned, *(backup.snapshots for backup in self.retained))
+            used = self.foreign.union(*(backup.snapshots for backup in self.retained))
+            used = used.union(self.abandoned, *self.remains.values())
             assert self.storage.ids(str(REPOSITORIES[name])) <= used, "unused snapshots stay"
 
     @rule(name=schedules, policy=policies, is_confirmed=st.booleans())
@@ -221,6 +224,7 @@ class BackupMachine(RuleBasedStateMachine):
         assert not self.run(backup_deletion.run(backups, deletion, self.cluster))
         (self.retained if doomed in self.retained else self.vanished).remove(doomed)
         self.abandoned -= doomed.snapshots
+        self.remains.pop(doomed.id, None)
         self.forget_replacements(doomed)
 
     @precondition(lambda self: self.retained)
@@ -231,6 +235,7 @@ class BackupMachine(RuleBasedStateMachine):
             [self.stored_manifests(lost.repository)[lost.id]]
         )
         self.vanished.append(lost)
+        self.remains[lost.id] = lost.snapshots
         self.has_losses = True
         self.forget_replacements(lost)
         self.abandoned |= self.storage.ids() - self.foreign.union(*(backup.snapshots for backup in self.retained))

@@ -76,6 +76,23 @@ HISTORIES = {
         BACK_UP,
         BACK_UP,
     ],
+    "a lost backup shares a snapshot with an expired one": [
+        methodcaller("edit_schedule", "nas", Policy(2), is_confirmed=True),
+        methodcaller("bring_back", CLAIM, is_failover=False, pick=None),
+        methodcaller("leave_idle", "nas", {CLAIM}),
+        methodcaller("move", CLAIM, 1),
+        methodcaller("lose_backup", pick=0),
+        methodcaller("leave_idle", "nas", set()),
+        methodcaller("delete_backup", pick=0),  # acknowledges the loss
+        BACK_UP,
+    ],
+    "a lost backup shares a snapshot with a deleted one": [
+        LEAVE_IDLE,
+        methodcaller("lose_backup", pick=0),
+        methodcaller("delete_backup", pick=1),
+        methodcaller("delete_backup", pick=1),
+        methodcaller("leave_idle", "nas", set()),
+    ],
     "retention lowered while backups are torn": [
         methodcaller("edit_schedule", "nas", Policy(1), is_confirmed=False),
         methodcaller("back_up", "nas", True, {CLAIM: "inconsistent"}),

@@ -60,6 +60,10 @@ class NodeImages:
         reported = {image.rpartition("@")[2] for image in images}
         return any(tag in tags and reported.isdisjoint(tags[tag]) for tags in self.digests.values())
 
+    def still_has(self, tag: str, report: Report) -> bool:
+        """Returns whether a node still has the local image that it has reported under a tag."""
+        return _is_id(report.image) and report.image in self.digests.get(report.node, {}).get(tag, ())
+
 
 def moved_tags(
     stored: Sequence[SavedObject], live: Sequence[SavedObject], on_nodes: NodeImages | None = None
@@ -68,17 +72,18 @@ def moved_tags(
 
     Otherwise an upgrade by a tag such as `latest` would not be undone. `stored` includes the backup's pods.
     """
-    before, now, in_templates = reports_by_tag(stored), reports_by_tag(live), _images(live)
+    before, now, on_nodes = reports_by_tag(stored), reports_by_tag(live), on_nodes or NodeImages()
     always_pulled = {c.get("image") for obj in stored for c in _containers(obj) if c.get("imagePullPolicy") == "Always"}
     moved = {}
     for tag, reports in before.items():
         images = {report.image for report in reports}
-        is_latest = tag.endswith(":latest") or ":" not in tag.rpartition("/")[2]
-        running = {report.image for report in now.get(tag, ())}
-        has_moved = not running <= images if running else is_latest or not in_templates.isdisjoint(images)
+        if tag in now:
+            has_moved = any(report.image not in images for report in now[tag])
+        else:  # its pods are stopped, and any node may have pulled a newer image for them
+            has_moved = not all(on_nodes.still_has(tag, report) for report in reports)
         # Only its registry knows what the next pull brings.
         is_pulled_again = tag in always_pulled and not all(map(_is_id, images))
-        if has_moved or is_pulled_again or (on_nodes and on_nodes.may_differ(tag, images)):
+        if has_moved or is_pulled_again or on_nodes.may_differ(tag, images):
             moved[tag] = reports
     return moved
 

@@ -1,8 +1,11 @@
 """Once the data have gone back, no pod of the newer version is ever created, whatever its controller."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from apimachinery import Obj
+from skiff.errors import CommandError
 from tests.support.simulated_backups import Site, claim, contents, obj, workload
 
 pytestmark = pytest.mark.slow
@@ -197,6 +200,24 @@ def test_a_moved_tag_is_pinned(site: Site) -> None:
         assert "web:stable" not in site.started()
     site.roll_back(backup=1)
     assert site.started() == {"web:stable", "db:latest"}
+
+
+@pytest.mark.parametrize("stopped_by", ["owner", "rollback"])
+def test_a_moved_tag_is_pinned_although_its_pods_are_stopped(site: Site, stopped_by: str) -> None:
+    site.cluster.apply(claim(), workload("StatefulSet", "web:stable"))
+    report_image(site, f"web@sha256:{'1' * 64}")
+    site.back_up()
+    site.back_up()
+    report_image(site, f"web@sha256:{'2' * 64}")
+    if stopped_by == "owner":
+        site.cluster.patch("statefulset/web", {"spec": {"replicas": 0}})
+        site.cluster.wait("pod/web-0", "deleted")
+    else:
+        site.on_restore = Mock(side_effect=CommandError("the backup is damaged"))
+        site.roll_back(backup=1, code=1)
+        site.on_restore = lambda: None
+    site.roll_back()
+    assert site.started() == {f"web:stable@sha256:{'1' * 64}"}
 
 
 @pytest.mark.long

@@ -13,8 +13,8 @@ OLD, OTHER, NEW = (f"sha256:{digit * 64}" for digit in "123")
 EVIDENCE = image_pins.Evidence({"a"}, {"data": "w", "far": "v", "data-web-0": "w", "data-web-1": "v"})
 
 
-def pod(node: str, image_id: str) -> SavedObject:
-    spec = {"nodeName": node, "containers": [{"name": "web", "image": "web:1"}]}
+def pod(node: str, image_id: str, tag: str = "web:1") -> SavedObject:
+    spec = {"nodeName": node, "containers": [{"name": "web", "image": tag}]}
     status = {"containerStatuses": [{"name": "web", "imageID": image_id}]}
     return SavedObject("pods", {"metadata": {"name": "web"}, "spec": spec, "status": status})
 
@@ -108,6 +108,22 @@ def test_a_tag_can_move_under_a_running_pod(image_id: str, policy: str, on_nodes
     running = pod("w", image_id)
     running.body["spec"]["containers"][0]["imagePullPolicy"] = policy
     assert bool(image_pins.moved_tags([running], [running], on_nodes)) == has_moved
+
+
+@pytest.mark.parametrize(
+    ("image_id", "on_nodes", "has_moved"),
+    [
+        (f"web@{OLD}", NodeImages(errors={"w": "too old"}), True),
+        (f"web@{OLD}", NodeImages({"w": {}}), True),
+        (f"web@{OLD}", NodeImages({"w": {"web:1": [OTHER, OLD]}}), True),  # the newer pod may have run elsewhere
+        (OLD, NodeImages(), True),
+        (OLD, NodeImages({"a": {}, "w": {}}), True),
+        (OLD, NodeImages({"a": {"web:1": [NEW]}, "w": {"web:1": [OLD]}}), True),
+        (OLD, NodeImages({"a": {}, "w": {"web:1": [OLD]}}), False),
+    ],
+)
+def test_the_tag_of_stopped_pods_may_have_moved(image_id: str, on_nodes: NodeImages, has_moved: bool) -> None:
+    assert bool(image_pins.moved_tags([pod("w", image_id)], [workload()], on_nodes)) == has_moved
 
 
 @pytest.mark.parametrize(

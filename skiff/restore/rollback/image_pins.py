@@ -11,6 +11,7 @@ from dataclasses import field as dataclass_field
 
 from apimachinery import Obj
 from contracts.rollbacks import rollback_tag, tagged_image_id
+from cri_shim.images.builtin_images import BUILTIN_IMAGES
 from cri_shim.images.image_refs import parse_reference
 from diagnostics.why.objects import field
 from kubeclient.drain import is_mirror_pod
@@ -209,11 +210,19 @@ def reports_by_tag(objects: Sequence[SavedObject]) -> dict[str, list[Report]]:
         for key in ("status.initContainerStatuses", "status.containerStatuses"):
             for status in field(pod.body, key, ()):
                 tag, image = tags.get(status["name"]), _DIGEST.fullmatch(status.get("imageID", ""))
-                if tag and image and not _DIGEST.fullmatch(tag):
+                if tag and image and not (_DIGEST.fullmatch(tag) or _is_builtin(tag)):
                     exact = f"{tag}@{image['digest']}" if image["repository"] else image[0]
                     is_foreign = bool(image["repository"]) and _repository(image[0]) != _repository(tag)
                     found.setdefault(tag, []).append(Report(exact, field(pod.body, "spec.nodeName", ""), is_foreign))
     return found
+
+
+def _is_builtin(tag: str) -> bool:
+    """Each node makes its own, which no backup has, so they differ without any upgrade."""
+    try:
+        return str(parse_reference(tag)) in BUILTIN_IMAGES
+    except ValueError:
+        return False
 
 
 def _repository(reference: str) -> str:

@@ -144,3 +144,10 @@ def test_a_local_image_is_never_requested_from_a_registry(errors: dict[str, str]
 
 def test_the_tag_of_an_earlier_rollback_confirms_its_image() -> None:
     assert chosen([pod("w", OLD)], live=f"skiff.local/rollback:{'1' * 64}") == OLD
+
+
+@pytest.mark.parametrize("tag", ["skiff.local/toolbox", "skiff.local/toolbox:latest"])
+def test_the_toolbox_is_not_pinned(tag: str) -> None:
+    """`skiff compose` runs it in init containers."""
+    pods = [pod("w", OLD, tag)]
+    assert not image_pins.moved_tags(pods, pods, NodeImages({"a": {tag: [OTHER]}, "w": {tag: [OLD]}}))

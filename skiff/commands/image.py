@@ -19,6 +19,7 @@ import click
 from component_base import subprocesses
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
+from contracts import rollbacks
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
 from cri_shim.images.dockerfile.options import NO_CONTEXT_SYMLINKS
 from cri_shim.images.dockerfile.syntax import may_write_to_context
@@ -36,7 +37,7 @@ from kubelet.entry import docker_logins
 from skiff.commands import image_targets, outdated_workloads
 from skiff.commands.cluster import ENGINE, complete_cluster
 from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail
-from skiff.commands.image_targets import Target
+from skiff.commands.image_targets import RemoteNode, Target
 from skiff.container_cluster.engine import TRANSFER_SECONDS, EngineError, find_engine
 from skiff.ctl.printing.columns import print_table
 from skiff.node.config import component_processes, image_pull_environment, settings
@@ -378,8 +379,8 @@ def remove(target: Target, names: tuple[str, ...], ignore_not_found: bool) -> No
 def prune(target: Target, include_named: bool, dry_run: bool, yes: bool) -> None:
     """Remove the build cache, and dangling images: those whose tag has moved to a newer build.
 
-    With --all, an image stays only if a container on the node uses it or, on control-plane nodes, if any workload
-    or its rollout history names it.
+    With --all, an image stays if a container on the node uses it or, on control-plane nodes, if any workload or its
+    rollout history names it. A worker cannot see the workloads, so it keeps the images that were built or loaded on it.
     """
     prune_nodes = _prune_local if target.is_local else _prune_remote
     if include_named and not (yes or dry_run):
@@ -398,13 +399,12 @@ def _prune_local(target: Target, include_named: bool, dry_run: bool) -> None:
     if not include_named and not launch.supervisor_pid(layout):
         click.echo("The node is not running, so its images were not checked.")
         return
-    references = {TOOLBOX_IMAGE}
-    if include_named and settings.require(layout).role == "control-plane":
-        references |= call_api(layout, _workload_images)
+    knows_workloads = include_named and settings.require(layout).role == "control-plane"
+    references = call_api(layout, _workload_images) if knows_workloads else set()
 
     async def remove_unused(images: ImageStore) -> None:
         in_use = references | await images.container_images()
-        unused = unused_images(await images.all(), in_use, include_named=include_named)
+        unused = unused_images(await images.all(), in_use, include_named=include_named, include_loaded=knows_workloads)
         for info in unused:
             if not dry_run:
                 await images.remove(info.id)
@@ -417,14 +417,30 @@ def _prune_local(target: Target, include_named: bool, dry_run: bool) -> None:
 
 
 def _prune_remote(target: Target, include_named: bool, dry_run: bool) -> None:
-    with target.remote_nodes() as nodes:
-        for node in nodes:
+    with target.remote_nodes() as (first, *workers):
+        # `load` gives an image to all nodes, but only the control-plane node knows whether a workload names it.
+        before = _image_ids(first) if workers and include_named and not dry_run else set()
+        for node in (first, *workers):
             click.echo(f"{node.name}:")
             node.run("prune", "--dry-run" if dry_run else "--yes", *(["--all"] if include_named else []))
+        if before and (removed := before - _image_ids(first)):
+            for node in workers:
+                node.run("rm", "--ignore-not-found", *sorted(removed))
+
+
+def _image_ids(node: RemoteNode) -> set[str]:
+    return {item["id"] for item in json.loads(node.run("list", "--output=json", quiet=True))["items"]}
 
 
 async def _workload_images(client: RestClient) -> set[str]:
-    return {name for path in WORKLOAD_PATHS for name in image_references(await client.get(path))}
+    """Returns the images that workloads name, and those that an unfinished rollback is about to give to them."""
+    quotas = await client.get("/api/v1/resourcequotas", {"fieldSelector": f"metadata.name={rollbacks.ROLLBACK_QUOTA}"})
+    names = set[str]()
+    for progress in filter(None, map(rollbacks.read, quotas["items"])):
+        names.update(progress.images.values())
+    for path in WORKLOAD_PATHS:
+        names.update(image_references(await client.get(path)))
+    return names
 
 
 def _short_id(info: ImageInfo) -> str:

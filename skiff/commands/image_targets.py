@@ -42,8 +42,11 @@ class RemoteNode:
     prefix: Sequence[str]
     rootless: NodeDirectory | None = None
 
-    def run(self, *arguments: str, stdin: IO[bytes] | None = None, quiet: bool = False) -> None:
-        """Runs `skiff image` with `arguments`. If that fails, it has printed why, and this process exits."""
+    def run(self, *arguments: str, stdin: IO[bytes] | None = None, quiet: bool = False) -> bytes:
+        """Runs `skiff image` with `arguments`. If that fails, it has printed why, and this process exits.
+
+        With `quiet`, returns its output instead of printing it.
+        """
         command = [*self.prefix, "image", *arguments]
         environment = None
         if self.rootless:
@@ -55,11 +58,12 @@ class RemoteNode:
             env=environment,
             cwd=subprocesses.CURRENT_DIRECTORY,
             stdin=stdin or subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL if quiet else None,
+            stdout=subprocess.PIPE if quiet else None,
             check=False,
         )
         if result.returncode:
             fail(f"the command failed on node {self.name}")
+        return result.stdout or b""
 
 
 @dataclass(frozen=True, slots=True)

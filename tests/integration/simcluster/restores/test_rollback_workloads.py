@@ -5,6 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery import Obj
+from skiff.commands import image
 from skiff.errors import CommandError
 from tests.support.simulated_backups import Site, claim, contents, obj, workload
 
@@ -257,6 +258,18 @@ def test_a_rebuilt_image_comes_back_before_anything_changes(site: Site) -> None:
     del site.tags[kept]
     site.roll_back(backup=-1)
     assert site.tags[kept] == old
+
+
+def test_prune_keeps_the_images_of_an_unfinished_rollback(site: Site) -> None:
+    old = f"sha256:{'1' * 64}"
+    site.cluster.simulate_pods("app=web", state="Running")
+    site.cluster.apply(claim(), workload("StatefulSet", "web:latest"))
+    report_image(site, old)
+    site.back_up()
+    site.tags |= {"web:latest": f"sha256:{'2' * 64}", "web:old": old}
+    site.on_restore = Mock(side_effect=CommandError("the backup is damaged"))
+    site.roll_back(code=1)
+    assert site.call(image._workload_images) >= {"web:latest", f"skiff.local/rollback:{'1' * 64}"}
 
 
 def test_the_next_upgrade_starts_what_was_left_stopped(site: Site) -> None:

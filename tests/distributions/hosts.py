@@ -62,8 +62,10 @@ def distribution_lan(net: str) -> Iterator[DistributionLan]:
             lan.create([])
             yield lan
         finally:
-            print(*(host.logs() for host in lan.hosts), sep="\n")
-            lan.close(lan.hosts)
+            try:
+                print(*(host.logs() for host in lan.hosts), sep="\n")
+            finally:  # a guest whose kernel has crashed raises an error instead
+                lan.close(lan.hosts)
 
 
 def skiff(host: Host, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:

@@ -1,4 +1,4 @@
-"""The scenario on Debian unstable's kernel, under its AppArmor or SELinux policy, with zram and systemd-resolved.
+"""The scenario under Debian unstable's AppArmor policy, with zram and systemd-resolved, and under Debian 13's SELinux.
 
 The guest gets the .deb, since an emulated one needs ten minutes to install the tarball.
 """
@@ -10,6 +10,7 @@ import pytest
 from tests.distributions import scenario
 from tests.distributions.hosts import distribution_lan, doctor, skiff
 from tests.support.hosts.guest import Guest, GuestSpec
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(3600)
 #: As on Ubuntu 26.04.
@@ -44,15 +45,17 @@ def test_a_node_works_under_apparmor(package: Path, release: Path) -> None:
         assert scenario.in_pod(server, "shop/web-0", "cat /sys/fs/cgroup/memory.swap.max") == "0"
         scenario.check_backup_and_restore(server)
 
-        denials = worker.sh("journalctl --dmesg --no-pager | grep 'apparmor=.DENIED' || true")
-        print(denials)
-        assert 'profile="skiff-default' not in denials
+        # One denial of our own shows that the journal would have the others.
+        worker.sh("touch /root/probe.conf; ! wg setconf none /root/probe.conf")
+        journal = "journalctl --boot --no-pager | grep 'apparmor=.DENIED' || true"
+        eventually(lambda: "/root/probe.conf" in worker.sh(journal), "the denial in the journal", pause=1)
+        assert [line for line in worker.sh(journal).splitlines() if "/root/probe.conf" not in line] == []
         scenario.check_removal(worker)
 
 
 def test_a_node_works_under_enforcing_selinux(package: Path, release: Path) -> None:
     packages = "selinux-basics", "selinux-policy-default", "policycoreutils"
-    spec = GuestSpec(3072, package, release="unstable", kernel_arguments=["security=selinux"], debian_packages=packages)
+    spec = GuestSpec(3072, package, release="trixie", kernel_arguments=["security=selinux"], debian_packages=packages)
     with distribution_lan("10.89.133") as lan:
         server = lan.add_host("server", release)
         client = lan.add_client()

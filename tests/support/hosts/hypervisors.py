@@ -51,8 +51,10 @@ class Qemu:
 
     def command(self, memory_mib: int, mac: bytes, shared: Sequence[Path], extra: Sequence[str] = ()) -> list[str]:
         arguments = "root=/dev/vda", "console=ttyS0", "no_timer_check", "mitigations=off", *_KERNEL_ARGUMENTS, *extra
+        # With two emulated CPUs, a kernel has crashed while it patched its own code.
+        cpus = "2" if self._accelerator == "kvm" else "1"
         command = [
-            *("qemu-system-x86_64", "-accel", self._accelerator, "-cpu", "max,la57=off", "-smp", "2"),
+            *("qemu-system-x86_64", "-accel", self._accelerator, "-cpu", "max,la57=off", "-smp", cpus),
             *("-m", str(memory_mib), "-nodefaults", "-display", "none", "-serial", "stdio"),
             *("-kernel", f"{self._files}/kernel", "-initrd", f"{self._files}/initrd", "-append", " ".join(arguments)),
             *("-drive", "file=disk.img,format=raw,if=virtio", "-device", "virtio-rng-pci"),

@@ -189,7 +189,7 @@ async def ensure_supervisor(context: StartContext) -> None:
         await launch.stop_supervisor(layout)
     if not launch.supervisor_pid(layout):
         status.write_json(layout.held_back, {})  # an upgrade may have been interrupted
-        launch.start_supervisor(layout)
+        launch.start_supervisor(layout, report)
         return
     if context.wait and node.pods and await post_start.is_node_deleted(node, layout):
         report(f"node {node.node_name} was deleted; restarting the kubelet to register it")
@@ -220,7 +220,7 @@ async def _await_components(context: StartContext) -> None:
 def _record_protections(context: StartContext) -> None:
     # The supervisor may run `skiff up` in the middle of an upgrade, which must remain free to roll back.
     if node_versions.running_version(context.layout):
-        launch.switch_unit(context.layout)  # a version that lacks them would not start at boot
+        launch.switch_unit(context.layout, context.report)  # a version that lacks them would not start at boot
         protections.record(context.layout)
 
 

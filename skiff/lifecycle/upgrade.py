@@ -104,8 +104,6 @@ class NodeUpgrade:
         self, pinned: CommandLines, command: Sequence[str] = (), timeout: float = 0.0
     ) -> None:
         status.write_json(self._layout.held_back, pinned)
-        # The systemd unit keeps the previous version for as long as a rollback is possible.
-        command = command or launch.supervisor_command(self._layout)
         await launch.replace_supervisor(self._layout, self._clock, command, timeout)
 
     async def _upgrade_component(self, name: str, pinned: CommandLines) -> None:

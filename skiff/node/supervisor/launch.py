@@ -24,6 +24,7 @@ from skiff.node.config.component_processes import RUNTIME_RECORD, ComponentProce
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import preflight, systemd
 from skiff.node.supervisor import inherited_state, status
+from skiff.node.workflow import Reporter
 
 POLL_SECONDS = 0.1
 START_TIMEOUT_SECONDS = 60.0
@@ -57,22 +58,24 @@ def _is_supervisor(pid: int, layout: Layout) -> bool:
     )
 
 
-def switch_unit(layout: Layout) -> None:
+def switch_unit(layout: Layout, report: Reporter) -> None:
     """Makes an installed unit start this version, so that a boot does not go back to another. Raises CommandError.
 
     The supervisor's own commands leave it alone, since they may run during an upgrade that can still roll back.
     """
-    if is_supervised(layout) or not systemd.other_installation(layout, sys.executable):
+    previous = systemd.other_installation(layout, sys.executable)
+    if previous is None or is_supervised(layout):
         return
     try:
         systemd.install(layout, enable=False)  # its owner may have disabled it
     except OSError as error:
         raise CommandError(f"{systemd.UNIT} starts another version of skiff, and cannot be updated: {error}") from error
+    report(f"{systemd.UNIT} now starts {sys.executable} instead of {previous}, whose `skiff install` undoes this")
 
 
-def start_supervisor(layout: Layout) -> None:
+def start_supervisor(layout: Layout, report: Reporter) -> None:
     """Starts this version's supervisor, through systemd if the unit is installed. Raises CommandError."""
-    switch_unit(layout)
+    switch_unit(layout, report)
     if systemd.is_booted() and systemd.is_installed(layout):
         systemd.start(wait=False)
     else:
@@ -117,10 +120,9 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
     """Replaces the supervisor by `command`, or by this version's, and waits until it has started.
 
     It adopts components whose command lines are unchanged and restarts the others. Raises CommandError after `timeout`
-    seconds or START_TIMEOUT_SECONDS, whichever is longer. With `command`, the systemd unit is left to the caller.
+    seconds or START_TIMEOUT_SECONDS, whichever is longer. The systemd unit keeps its version, since the new one may
+    fail to start.
     """
-    if not command:
-        switch_unit(layout)
     next_command = list(command) or supervisor_command(layout)
     if shutil.which(next_command[0]) is None:
         raise CommandError(f"{next_command[0]} no longer exists; reinstall that version of skiff")

@@ -352,7 +352,7 @@ async def test_a_start_does_not_keep_the_command_lines_of_an_interrupted_command
     """`skiff upgrade` notes those of the earlier version, and `skiff down` leaves the directory."""
     status.write_json(layout.held_back, {"etcd": ["/earlier/bin/python"]})
     found, nothing = list[str](), AsyncMock(return_value=[])
-    monkeypatch.setattr(launch, "start_supervisor", lambda _: found.append(layout.held_back.read_text()))
+    monkeypatch.setattr(launch, "start_supervisor", lambda *_: found.append(layout.held_back.read_text()))
     monkeypatch.setattr(launch, "find_port_conflict", lambda _: None)
     monkeypatch.setattr(startup, "prepare", nothing)
     await start(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, True)

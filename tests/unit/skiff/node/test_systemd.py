@@ -117,17 +117,22 @@ def test_a_stopped_node_starts_with_the_version_of_the_command(
 ) -> None:
     started = []
     monkeypatch.setattr(systemd, "start", lambda wait: started.append(systemd.unit_python()))
-    launch.start_supervisor(earlier_node)
+    launch.start_supervisor(earlier_node, report := Mock())
     assert started == [Path(sys.executable)]
+    assert f"instead of {EARLIER_PYTHON}, whose `skiff install` undoes this" in report.call_args.args[0]
 
 
-@pytest.mark.parametrize(("is_supervised", "python"), [(False, sys.executable), (True, EARLIER_PYTHON)])
-async def test_the_unit_follows_a_command_that_replaces_the_supervisor(
-    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch, is_supervised: bool, python: str
-) -> None:
-    monkeypatch.setattr(launch, "is_supervised", lambda _: is_supervised)
+async def test_the_unit_keeps_its_version_until_the_new_components_run(earlier_node: Layout) -> None:
     await launch.replace_supervisor(earlier_node, QuickClock())
-    assert systemd.unit_python() == Path(python)
+    assert systemd.unit_python() == Path(EARLIER_PYTHON)
+
+
+def test_the_supervisors_own_commands_leave_the_unit_alone(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(launch, "is_supervised", lambda _: True)
+    launch.switch_unit(earlier_node, print)
+    assert systemd.unit_python() == Path(EARLIER_PYTHON)
 
 
 async def test_the_unit_keeps_its_version_while_an_upgrade_can_roll_back(earlier_node: Layout) -> None:
@@ -156,5 +161,5 @@ def test_a_unit_of_another_version_is_a_problem_and_prevents_a_reboot(
     assert (finding.ok, EARLIER_PYTHON in finding.detail) == (False, True)
     with pytest.raises(CommandError, match="starts another version"):
         reboot.check_starts_at_boot(earlier_node)
-    launch.switch_unit(earlier_node)
+    launch.switch_unit(earlier_node, print)
     assert not list(unit_membership.check(Mock(), earlier_node, Mock()))

@@ -185,6 +185,7 @@ def files(directory: str | None, state_dir: Path, every: str | None, keep: int |
     skiff backup schedule files /backups --every 6h --keep 28
     """
     layout, config = require_control_plane(state_dir)
+    launch.require_this_version(layout)
     current = config.backups or BackupSchedule(
         folder="",
         node=config.node_name,

@@ -16,7 +16,7 @@ from skiff.node.config import node_state, revisions, settings
 from skiff.node.config.cluster_values import Revision
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import restart_safety
-from skiff.node.supervisor import status
+from skiff.node.supervisor import launch, status
 from skiff.node.workflow import Reporter
 from skiff.operations import running_maintenance
 from skiff.pki import rotation_record, signed_revisions
@@ -55,6 +55,7 @@ def _catch_up(node: ClusterSettings, revision: Revision, layout: Layout, report:
     if not changes:
         settings.save(layout.settings, desired)
         return
+    launch.require_this_version(layout)
     components = reconfiguration.restarts(node, desired, layout)
     needs_turn = node.role == "control-plane" and bool({"etcd", "apiserver"} & set(components))
     with _turn(node, layout) if needs_turn else nullcontext():

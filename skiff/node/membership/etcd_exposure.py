@@ -25,6 +25,7 @@ async def expose(layout: Layout, clock: Clock, report: Reporter) -> None:
         return
     if not launch.supervisor_pid(layout):
         raise CommandError("the supervisor is not running; run `skiff up` first")
+    launch.require_this_version(layout)
     report(f"restarting the datastore, to listen on {node.node_ip} for other control-plane nodes")
     _record_exposed(node, layout)
     await _restart(layout, clock)

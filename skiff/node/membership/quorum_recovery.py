@@ -27,6 +27,7 @@ async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock,
     """Restarts etcd once with --force-new-cluster, making this node its only member. Raises CommandError."""
     if node.etcd_servers:
         raise CommandError("the datastore is external: start one of its members with --force-new-cluster")
+    launch.require_this_version(layout)
     storage_checks.check(layout)
     await _check_peers_unreachable(node, layout)
     single_member = msgspec.structs.replace(node, store_peers={}, store_members=())

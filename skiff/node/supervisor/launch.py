@@ -300,6 +300,20 @@ def is_installation_gone(layout: Layout) -> bool:
     return _is_supervisor(pid, layout) and not all(map(os.path.exists, status.command_line(pid)[:1]))
 
 
+def require_this_version(layout: Layout) -> None:
+    """Raises CommandError if the running supervisor belongs to another installation that still exists.
+
+    A command that is no upgrade calls this before it changes anything for which it has to replace the supervisor.
+    """
+    pid = supervisor_pid(layout)
+    command = status.command_line(pid) if _is_supervisor(pid, layout) else []
+    if command and os.path.exists(command[0]) and Path(command[0]).parent != Path(sys.executable).parent:
+        raise CommandError(
+            f"this node runs another version of skiff ({command[0]}), which this command would replace; "
+            "use that version's `skiff`, or run `skiff upgrade` first"
+        )
+
+
 def file_size(path: Path) -> int:
     return path.stat().st_size if path.exists() else 0
 

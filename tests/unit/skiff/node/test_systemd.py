@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 import shlex
 import shutil
 import socket
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from click.testing import CliRunner
 
+from skiff.commands import backup_schedule
 from skiff.errors import CommandError
-from skiff.lifecycle import startup, teardown
+from skiff.lifecycle import revision_sync, startup, teardown
 from skiff.lifecycle.upgrade import NodeUpgrade
 from skiff.node import workflow
-from skiff.node.config.settings import Layout
+from skiff.node.config import settings
+from skiff.node.config.cluster_values import ClusterValues, Revision
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import reboot, systemd
-from skiff.node.membership import node_versions
+from skiff.node.membership import etcd_exposure, node_versions, quorum_recovery
 from skiff.node.supervisor import launch, status, unit_membership
 from tests.support.quick_clock import QuickClock
 
@@ -163,3 +169,37 @@ def test_a_unit_of_another_version_is_a_problem_and_prevents_a_reboot(
         reboot.check_starts_at_boot(earlier_node)
     launch.switch_unit(earlier_node, print)
     assert not list(unit_membership.check(Mock(), earlier_node, Mock()))
+
+
+def run_supervisor_of(python: str, layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(launch, "supervisor_pid", lambda _: 1)
+    monkeypatch.setattr(status, "command_line", lambda _: [python, *launch.supervisor_command(layout)[1:]])
+    monkeypatch.setattr(launch, "replace_supervisor", Mock(side_effect=AssertionError("it switches the version")))
+
+
+@pytest.mark.parametrize("command", ["backup schedule files", "token create", "node reset-quorum", "config sync"])
+def test_a_command_that_is_no_upgrade_does_not_replace_another_version(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    layout, node = earlier_node, ClusterSettings(node_name="a", node_ip="192.0.2.1", etcd_exposed=False)
+    settings.save(layout.settings, node)
+    run_supervisor_of(EARLIER_PYTHON, layout, monkeypatch)
+    monkeypatch.setattr(backup_schedule, "require_control_plane", lambda _: (layout, node))
+    revision = Revision(number=1, values=ClusterValues(history=600))
+    commands: dict[str, Callable[[], object]] = {
+        "backup schedule files": lambda: CliRunner().invoke(backup_schedule.files, "--keep 99", catch_exceptions=False),
+        "token create": lambda: asyncio.run(etcd_exposure.expose(layout, QuickClock(), print)),
+        "node reset-quorum": lambda: asyncio.run(quorum_recovery.force_new_cluster(node, layout, QuickClock(), print)),
+        "config sync": lambda: revision_sync._catch_up(node, revision, layout, print),
+    }
+    with pytest.raises(CommandError, match="runs another version"):
+        commands[command]()
+    assert settings.require(layout) == node
+
+
+@pytest.mark.parametrize("python", [sys.executable, "/removed/bin/python"])
+def test_any_command_may_replace_this_version_or_a_removed_one(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch, python: str
+) -> None:
+    run_supervisor_of(python, earlier_node, monkeypatch)
+    launch.require_this_version(earlier_node)

@@ -12,6 +12,7 @@ from component_base import links
 _SOLICITATION, _ADVERTISEMENT = 133, 134
 _ALL_ROUTERS = "ff02::2"
 _HEADER_BYTES, _PREFIX_OPTION, _PREFIX_OPTION_BYTES = 16, 3, 32
+_ROUTER_LIFETIME = slice(6, 8)
 #: A router may hold a response back for 3.5 s. The second solicitation makes up for a lost packet.
 SOLICITATIONS, WAIT_SECONDS = 2, 4.0
 #: Any host of the link can send advertisements.
@@ -21,7 +22,8 @@ MAX_PREFIXES = 256
 async def solicit(interface: str, enough: str) -> set[str]:
     """Returns the preferred prefixes that routers advertise within eight seconds, as CIDRs.
 
-    Returns as soon as one advertises the prefix `enough`. Raises OSError.
+    Returns as soon as one advertises the prefix `enough`. Other prefixes count only if they come from a default router:
+    a Thread border router keeps advertising its own while the LAN's router restarts. Raises OSError.
     """
     loop = asyncio.get_running_loop()
     prefixes: set[str] = set()
@@ -33,8 +35,12 @@ async def solicit(interface: str, enough: str) -> set[str]:
             with suppress(TimeoutError):
                 async with asyncio.timeout(WAIT_SECONDS):
                     while enough not in prefixes:
-                        advertised = set(parse_prefixes(await loop.sock_recv(sock, 1 << 16)))
-                        prefixes |= advertised if len(prefixes) < MAX_PREFIXES else advertised & {enough}
+                        message = await loop.sock_recv(sock, 1 << 16)
+                        advertised = set(parse_prefixes(message))
+                        is_default_router = any(message[_ROUTER_LIFETIME])
+                        if not is_default_router or len(prefixes) >= MAX_PREFIXES:
+                            advertised &= {enough}
+                        prefixes |= advertised
                         await asyncio.sleep(0)  # a flood must not block the event loop
                     break
     return prefixes

@@ -203,9 +203,12 @@ def test_the_routers_are_asked_once_for_each_new_reason(node: Node, monkeypatch:
     assert is_asked_after(1, 0), "if another host has withdrawn the prefix, the router's response renews it"
 
 
-@pytest.mark.parametrize(("advertised", "is_left"), [((2,), True), ((2, 1), False), ((), False)])
+@pytest.mark.parametrize(
+    ("router_lifetimes", "is_left"),
+    [({2: 1800}, True), ({2: 1800, 1: 1800}, False), ({2: 1800, 1: 0}, False), ({2: 0}, False), ({}, False)],
+)
 def test_a_prefix_is_left_only_if_no_router_advertises_it(
-    node: Node, monkeypatch: pytest.MonkeyPatch, advertised: tuple[int, ...], is_left: bool
+    node: Node, monkeypatch: pytest.MonkeyPatch, router_lifetimes: dict[int, int], is_left: bool
 ) -> None:
     monkeypatch.setattr(router_advertisements, "WAIT_SECONDS", 0.2)
     node.configure(load_balancer_pool=("2001:db8:1::f0",))
@@ -214,9 +217,10 @@ def test_a_prefix_is_left_only_if_no_router_advertises_it(
 
     def advertise() -> None:
         with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sock:
-            for number in advertised:  # as if from one router each
+            for number, lifetime in router_lifetimes.items():  # as if from one router for each prefix
                 option = struct.pack("!BBBBII4x16s", 3, 4, 64, 0, 60, 60, IPv6Address(f"2001:db8:{number}::").packed)
-                sock.sendto(struct.pack("!B15x", 134) + option, ("ff02::1", 0, 0, socket.if_nametoindex("eth0")))
+                header = struct.pack("!B5xH8x", 134, lifetime)
+                sock.sendto(header + option, ("ff02::1", 0, 0, socket.if_nametoindex("eth0")))
 
     async def ask() -> None:
         await node.watch.sync()

@@ -68,7 +68,7 @@ def choose(identity: Identity, addresses: Sequence[HostAddress], scope: Scope) -
         return successor
     if own is not None and own.stability is Stability.STABLE:
         return own.ip
-    if own is not None and own.stability is Stability.DEPRECATED and scope is not Scope.ANY:
+    if own is not None and _is_withdrawn(own) and scope is not Scope.ANY:
         # Any host of the LAN can withdraw an IPv6 prefix and advertise another, so the routers must confirm that.
         candidates = [address for address in candidates if prefix_of(address.ip) == prefix_of(own.ip)]
     for address in candidates:
@@ -112,6 +112,11 @@ def outlasting_prefixes(ip: str, addresses: Sequence[HostAddress]) -> set[str]:
 def prefix_of(ip: str) -> str:
     """Returns the /64 of an IPv6 address, or ""."""
     return str(ip_network((ip, 64), strict=False)) if ":" in ip else ""
+
+
+def _is_withdrawn(address: HostAddress) -> bool:
+    """Returns whether an advertisement may have deprecated an address. It cannot do that to a DHCPv6 lease, a /128."""
+    return address.stability is Stability.DEPRECATED and address.prefix_length != 128
 
 
 def _in_next_prefix(identity: Identity, candidates: Sequence[HostAddress]) -> str:

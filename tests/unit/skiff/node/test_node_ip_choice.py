@@ -122,6 +122,11 @@ def test_an_address_that_needs_no_advertisement_is_not_left_for_one(own: HostAdd
     assert step(created_at(own), [other, own], advertised=prefix_of(other.ip)).ip == own.ip
 
 
+def test_a_deprecated_dhcpv6_lease_is_left_without_an_advertisement() -> None:
+    old, new = (replace(lease(f"2001:db8:{number}::10"), prefix_length=128) for number in (1, 2))
+    assert step(created_at(old), [new, replace(old, stability=Stability.DEPRECATED)]).ip == new.ip
+
+
 def test_abandoned_prefixes_are_known_while_the_host_has_them() -> None:
     one, two, three = (replace(lease(f"2001:db8:{number}::10"), preferred_seconds=900) for number in (1, 2, 3))
     node = created_at(one)

@@ -24,7 +24,7 @@ from skiff.node.host import node_ip
 log = logging.getLogger(__name__)
 
 INTERFACE_SYSCTLS = Path("/proc/sys/net/ipv4/conf")
-#: The file that lists the interfaces whose `arp_ignore` skiff has changed.
+#: The file that lists the interfaces whose `arp_ignore` skiff has changed. It exists with any IPv4 fallback address.
 ARP_RECORD = "changed-arp-ignore"
 
 
@@ -37,17 +37,20 @@ def reconcile(layout: Layout, node_ips: Collection[str] = ()) -> list[str]:
     addresses = host_addresses.read()
     present = {address.ip: address for address in addresses if address.owner is Owner.FALLBACK}
     lost = [ip for ip in node_ips if not node_ip.is_assigned(ip, addresses)]
+    record = layout.run / ARP_RECORD
+    if any(":" not in ip for ip in present) and not record.exists():
+        _add_to_record(record, ["all"])  # an earlier version has added the address, and it changed `all`
     for ip in present.keys() - lost:
         with suppress(OSError):  # another process may have removed it
             links.run_ip("address", "delete", str(present[ip].subnet), "dev", "lo")
         log.info("removed fallback address %s from the loopback interface", ip)
     if not any(":" not in ip for ip in lost):
-        _restore_arp_ignore(layout.run / ARP_RECORD)
+        _restore_arp_ignore(record)
     for ip in lost:
         prefix = f"this host has lost its node IP {ip} and"
         try:
             if ":" not in ip:
-                _raise_arp_ignore(layout.run / ARP_RECORD)
+                _raise_arp_ignore(record)
             if ip not in present:
                 _add(ip)
                 log.warning("%s keeps it on the loopback interface; see `skiff doctor`", prefix)
@@ -71,17 +74,19 @@ def _arp_ignore(interface: str) -> Path:
 
 def _raise_arp_ignore(record: Path) -> None:
     """Sets `arp_ignore` to 3 on the interfaces that would reply, and first adds them to `record`. Raises OSError."""
-    if _arp_ignore("all").read_text().strip() != "0":
-        return
-    names = [link.name for link in links.all_links()]
-    replying = [name for name in names if read_text_or_empty(_arp_ignore(name)).strip() == "0"]
-    if not replying:
-        return
-    with suppress(OSError):  # a full disk must not keep the node from its address
-        write_file(record, "\n".join(sorted({*read_text_or_empty(record).split(), *replying})).encode(), 0o644)
+    replying = []
+    if _arp_ignore("all").read_text().strip() == "0":
+        names = [link.name for link in links.all_links()]
+        replying = [name for name in names if read_text_or_empty(_arp_ignore(name)).strip() == "0"]
+    _add_to_record(record, replying)
     for name in replying:
         with suppress(FileNotFoundError):  # the interface is gone
             _arp_ignore(name).write_text("3")
+
+
+def _add_to_record(record: Path, interfaces: Collection[str]) -> None:
+    with suppress(OSError):  # a full disk must not keep the node from its address
+        write_file(record, "\n".join(sorted({*read_text_or_empty(record).split(), *interfaces})).encode(), 0o644)
 
 
 def _restore_arp_ignore(record: Path) -> None:

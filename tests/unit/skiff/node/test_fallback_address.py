@@ -108,6 +108,15 @@ def test_the_owners_arp_ignore_is_neither_overridden_nor_reset(
         assert host.run("sysctl", "-n", *sysctls).stdout.split() == expected.split()
 
 
+def test_the_arp_ignore_of_an_earlier_version_is_reset(hosts: tuple[Host, Host], layout: Layout) -> None:
+    host, _ = hosts
+    host.run("sysctl", "net.ipv4.conf.all.arp_ignore=3")
+    host.ip("address add 198.51.100.7/32 dev lo scope host label lo:kept")
+    for node_ip, expected in (("198.51.100.7", "3"), (OURS, "0")):
+        host.do(partial(fallback_address.reconcile, layout, [node_ip]))
+        assert host.run("sysctl", "-n", "net.ipv4.conf.all.arp_ignore").stdout.strip() == expected
+
+
 def test_an_ipv6_address_is_kept_too(hosts: tuple[Host, Host], layout: Layout) -> None:
     host, _ = hosts
     assert host.do(lambda: fallback_address.reconcile(layout, [OURS, "2001:db8::7"])) == ["2001:db8::7"]

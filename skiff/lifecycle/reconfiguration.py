@@ -103,8 +103,13 @@ def change(desired: ClusterSettings, layout: Layout, report: Reporter) -> None:
             raise CommandError("another command has changed its settings meanwhile")
 
 
+def is_stopped(layout: Layout) -> bool:
+    """Returns whether the node is stopped, or is stopping."""
+    return not launch.supervisor_pid(layout) or launch.is_shutting_down(layout)
+
+
 def _require_running(layout: Layout) -> None:
-    if not launch.supervisor_pid(layout) or launch.is_shutting_down(layout):
+    if is_stopped(layout):
         raise NodeStoppedError("this node is not running")
 
 

@@ -69,6 +69,8 @@ def _catch_up(node: ClusterSettings, revision: Revision, layout: Layout, report:
         try:
             reconfiguration.change(desired, layout, report)
         except CommandError as error:
+            if reconfiguration.is_stopped(layout):
+                raise  # an interruption, which says nothing about the revision
             node_state.update(layout, failed_revision=revision.id)
             raise CommandError(f"this node cannot run with revision {revision.number}: {error}") from error
         node_state.update(layout, attempted_revision="", failed_revision="")

@@ -177,6 +177,21 @@ def test_a_returning_node_tries_a_revision_that_fails_only_once(node: Node) -> N
     assert (node.starts, node.saved.history) == ([2, 1, 2, 1, 3], 600)
 
 
+def test_a_stop_is_not_the_revisions_failure(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    node.publish(GOOD)
+    with monkeypatch.context() as stopped:
+
+        async def stop(*_: object) -> None:
+            stopped.setattr(launch, "is_shutting_down", lambda _: True)
+            raise CommandError("apiserver did not stay ready")
+
+        stopped.setattr(reconfiguration, "verify", stop)
+        with pytest.raises(CommandError, match="did not stay ready"):
+            node.sync()
+    node.sync()
+    assert node.saved.revision == GOOD
+
+
 @pytest.mark.parametrize(("losses", "number"), [(1, 2), (2, 1)])
 def test_a_returning_node_tries_again_after_one_power_loss(node: Node, losses: int, number: int) -> None:
     node.publish(GOOD)

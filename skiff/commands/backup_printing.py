@@ -37,9 +37,13 @@ def print_list(backups: Sequence[Manifest], now: float) -> None:
 
 
 def _summarize_volumes(backup: Manifest) -> str:
-    """Names all volumes that are not consistent, and the others while the row has room."""
+    """Names all volumes that are not consistent or have exclusions, and the others while the row has room."""
     saved = [(volume.label, manifests.saved_data(volume)) for volume in backup.volumes]
-    doubtful = [entry for entry in saved if entry[1].flaw or entry[1].consistency != Consistency.CONSISTENT]
+    doubtful = [
+        (label, data)
+        for label, data in saved
+        if data.flaw or data.excluded or data.consistency != Consistency.CONSISTENT
+    ]
     good = [entry for entry in saved if entry not in doubtful]
     shown = [*doubtful, *good[: max(0, MAX_LISTED_VOLUMES - len(doubtful))]]
     names = [f"{label}({data})" for label, data in saved if (label, data) in shown]

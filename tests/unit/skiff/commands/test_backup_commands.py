@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from contracts.backup_manifests import WHOLE_VOLUME
 from contracts.volume_records import VolumeRecord
 from skiff.backup.agent_service import NodeBackups
 from skiff.commands import backup_printing
@@ -119,3 +120,12 @@ def test_the_list_names_all_doubtful_volumes_but_only_some_good_ones(capsys: pyt
     )
     volumes = capsys.readouterr().out.split()[-1]
     assert volumes == "shop/0(consistent),shop/1(consistent),shop/x(inconsistent),+4(consistent)"
+
+
+@pytest.mark.parametrize(("excluded", "shown"), [(WHOLE_VOLUME, "excluded"), ("cache", "consistent;exclusions")])
+def test_the_list_names_all_volumes_with_exclusions(
+    capsys: pytest.CaptureFixture[str], excluded: str, shown: str
+) -> None:
+    good = [saved_volume(f"pvc-{n}") for n in range(3)]
+    backup_printing.print_list([manifest(1, *good, saved_volume("pvc-x", excluded=(excluded,)))], 0)
+    assert capsys.readouterr().out.endswith(f",shop/pvc-x({shown}),+1(consistent)\n")

@@ -221,7 +221,7 @@ class BuildahImageBuilder:
 
     def _cache_secret(self) -> str:
         """Returns a random value that only this node's builds know."""
-        path = self.directory / "cache-secret"
+        path = self.directory / "cache-secret-2"  # images have revealed keys that were derived from the first
         with file_lock(self.directory / "cache-secret.lock"):
             if not path.exists():
                 write_private(path, os.urandom(16).hex().encode())

@@ -57,6 +57,7 @@ class Rewritten(NamedTuple):
         settings["Labels"] = {**(settings.get("Labels") or {}), **labels}
         settings["Labels"].pop(CACHE_LABEL, None)
         finished = config | {"config": settings}
+        finished.pop("container_config", None)  # buildah's copy of the settings, with the cache key
         if "history" in config:
             finished["history"] = list(map(_without_cache_key, config["history"]))
         return finished

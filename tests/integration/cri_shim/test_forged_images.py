@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import re
 import shutil
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -387,3 +388,14 @@ async def test_a_base_image_is_not_taken_for_a_cached_step(
     own = await build("base:1", "own:1")
     assert own != outside
     assert await build("base:1", "own:1") == own, "the cache still serves the node's own steps"
+
+
+@needs_buildah
+async def test_a_built_image_does_not_contain_the_cache_key(
+    shim: Node, store: ImageStore, victim: BuiltImage, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    await build_on(shim, store, tmp_path, victim.name)
+    (key,) = set(re.findall(r"cache-key=(\w+)", capfd.readouterr().err))
+    image = await store.find("derived:1")
+    assert image is not None
+    assert key not in json.dumps(image.config)

@@ -284,6 +284,7 @@ settings-of-the-base:
   - files: {Dockerfile: FROM skiff.local/with-settings}
 
 triggers:
+  reported: {before: [1, 39], messages: ["line 1: a base image whose ONBUILD RUN has a mount"]}
   steps:
   - files:
       code: one

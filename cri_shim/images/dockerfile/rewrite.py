@@ -28,6 +28,11 @@ EMPTY_CONTEXT = "empty-directory"
 DEFAULT_PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #: Computes a checksum. Most are never needed.
 Digest = Callable[[], str]
+#: As in Docker, all instructions except FROM, MAINTAINER and ONBUILD.
+_TRIGGER_KEYWORDS = (
+    *("ADD", "ARG", "CMD", "COPY", "ENTRYPOINT", "ENV", "EXPOSE", "HEALTHCHECK"),
+    *("LABEL", "RUN", "SHELL", "STOPSIGNAL", "USER", "VOLUME", "WORKDIR"),
+)
 _URL = re.compile(r"\w+://|git@")
 
 
@@ -236,6 +241,7 @@ class Rewriter:
             stage.shell = tuple(config.get("Shell") or ())
             stage.volumes = tuple(config.get("Volumes") or ())
             stage.triggers = tuple(config.get("OnBuild") or ())
+            self._check_triggers(stage.triggers, instruction.line)
         stage.lines.append(" ".join(("FROM", *_format_flags(flags), base, "AS", self._stage_name(index))))
         # A stage that continues another has that one's key. buildah compares a base's layers, but not its settings.
         if parent_index is None and (self._generation or self._cache_secret):
@@ -387,7 +393,7 @@ class Rewriter:
         """Adapts the options of a mount in place, and returns the checksums of the files that it shows."""
         if "target" in mount:
             mount["target"] = posixpath.normpath(posixpath.join(stage.workdir, mount["target"]))
-        if mount["type"] == "cache" and self._generation:
+        if mount["type"] == "cache":  # the ID becomes the name of a directory on the host
             mount["id"] = _checksum(self._generation, mount.get("id") or mount.get("target"))
         if "env" in mount:
             self._require(versions.SECRET_VARIABLES, instruction, "a secret with env=", "read it from /run/secrets")
@@ -427,6 +433,15 @@ class Rewriter:
             if (name := flag.partition("=")[0]) in versions.FLAGS:
                 version, alternative = versions.FLAGS[name]
                 self._require(version, instruction, f"{instruction.keyword} {name}", alternative)
+
+    def _check_triggers(self, triggers: Sequence[str], line: int) -> None:
+        """Limits the ONBUILD instructions of an image, which the author of the Dockerfile does not see."""
+        for trigger in parse("\n".join(triggers)):
+            if trigger.keyword not in _TRIGGER_KEYWORDS:
+                raise ValueError(f"line {line}: the base image has ONBUILD {trigger.keyword!r}, which is not allowed")
+            if trigger.keyword == "RUN" and (trigger.flags or trigger.here_documents):
+                feature = "a base image whose ONBUILD RUN has a mount, another flag or a here-document"
+                self._require(versions.TRIGGER_MOUNTS, replace(trigger, line=line), feature, "use another base image")
 
     def _require(self, version: versions.Version, instruction: Instruction, feature: str, alternative: str) -> None:
         if self._buildah < version:

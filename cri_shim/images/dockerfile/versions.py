@@ -6,6 +6,8 @@ Version = tuple[int, ...]
 HERE_DOCUMENTS = (1, 35)
 DISCARDS_WRITES_TO_MOUNTS = (1, 39)
 KEEPS_MOUNT_TARGETS = (1, 39)
+#: Earlier versions lack security fixes for `RUN --mount`.
+TRIGGER_MOUNTS = (1, 39)
 REMOVES_MOUNT_PARENTS = (1, 41)
 COPY_LINK = (1, 41)
 SECRET_VARIABLES = (1, 44)

@@ -4,13 +4,16 @@ import asyncio
 import json
 import shutil
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
+from subprocess import getoutput
 
 import pytest
 
 from component_base import mount_table, mounting
 from component_base.clock import SystemClock
-from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
+from cri_shim.images.dockerfile.versions import TRIGGER_MOUNTS, parse_version
+from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError, find_buildah
 from cri_shim.images.image_build import BuiltImage, encode_json, encode_manifest, sha256_digest
 from cri_shim.images.image_store import open_images
 from tests.integration.cri_shim.node import Node
@@ -71,8 +74,15 @@ async def test_a_failed_pull_is_not_blamed_on_a_here_document(shim: Node, contex
 
 async def test_a_trigger_of_the_base_image_changes_nothing(shim: Node, context: Path) -> None:
     await build(shim, context, BASE, f"ONBUILD RUN --mount=type=bind,target=/src,rw {EDIT}", name="trigger")
-    await build(shim, context, "FROM docker.io/library/trigger", "CMD true")
+    is_old = parse_version(await asyncio.to_thread(getoutput, f"{find_buildah()} --version")) < TRIGGER_MOUNTS
+    with pytest.raises(ImageBuildError, match="ONBUILD RUN has a mount") if is_old else nullcontext():
+        await build(shim, context, "FROM docker.io/library/trigger", "CMD true")
     assert files(context) == SOURCES
+
+
+async def test_a_trigger_without_a_mount_runs_once(shim: Node, context: Path) -> None:
+    await build(shim, context, BASE, "ONBUILD COPY edited /", "ONBUILD RUN mkdir /once", name="plain-trigger")
+    await build(shim, context, "FROM docker.io/library/plain-trigger", "RUN test -f /edited -a -d /once")
 
 
 async def test_a_filesystem_inside_the_context_is_visible_and_protected(shim: Node, context: Path) -> None:

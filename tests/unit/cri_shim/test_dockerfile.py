@@ -1,6 +1,7 @@
 """The preparation of builds. tests/docker_reference compares their results with Docker's."""
 
 import os
+import re
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -8,6 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from apimachinery import Obj
 from cri_shim.images.dockerfile.context import ContextCopy
 from cri_shim.images.dockerfile.ignore_rules import IgnoreRules
 from cri_shim.images.dockerfile.inputs import BuildInputs
@@ -48,6 +50,36 @@ def test_directories_that_buildah_1_39_may_leave_are_named() -> None:
     assert ": /run/secrets." in mount_warnings("type=secret,id=token", (1, 39))[0]
     for target in ("/cache", "/srv/cache", "cache"):
         assert not mount_warnings(f"type=cache,target={target}", (1, 39))
+
+
+def rewritten_on(settings: Obj, text: str = "", version: tuple[int, int] = (1, 28)) -> str:
+    """Returns the Dockerfile that buildah gets for instructions that follow a base image with these settings."""
+    inputs = cast(Any, SimpleNamespace(is_context=lambda _: False, image=lambda *_: BaseImage("id", settings)))
+    return Rewriter(inputs, version, {}, {}).rewrite(f"FROM base\n{text}").text
+
+
+def test_a_cache_id_reaches_buildah_only_as_a_hash() -> None:
+    def cache_id(options: str) -> str:
+        (found,) = re.findall(r",id=([0-9a-f]{32})\b", rewritten_on({}, f"RUN --mount=type=cache,{options} true"))
+        return str(found)
+
+    assert cache_id("id=pip,target=/a") == cache_id("id=pip,target=/b") != cache_id("id=npm,target=/a")
+    assert cache_id("target=/a") == cache_id("id=/a,target=/b") != cache_id("target=/b")
+
+
+def test_a_mount_in_a_base_images_trigger_needs_a_recent_buildah() -> None:
+    trigger = "RUN --mount=type=tmpfs,target=/scratch true"
+    with pytest.raises(ValueError, match=r"line 1: a base image whose ONBUILD RUN has a mount.* needs buildah 1\.39"):
+        rewritten_on({"OnBuild": [trigger]})
+    assert "--mount" in rewritten_on({"OnBuild": [trigger]}, version=(1, 39))
+    assert "RUN true" in rewritten_on({"OnBuild": ["RUN true"]})
+    assert "--mount" in rewritten_on({}, f"ONBUILD {trigger}\nFROM 0"), "the Dockerfile's own trigger"
+
+
+@pytest.mark.parametrize("trigger", ["FROM scratch", "MAINTAINER me", "ONBUILD RUN true", "UNKNOWN"])
+def test_a_base_image_has_only_the_triggers_that_docker_allows(trigger: str) -> None:
+    with pytest.raises(ValueError, match=r"line 1: the base image has ONBUILD .* not allowed"):
+        rewritten_on({"OnBuild": [trigger]}, version=(1, 43))
 
 
 def test_the_images_that_a_dockerfile_needs(tmp_path: Path) -> None:

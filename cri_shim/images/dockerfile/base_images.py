@@ -15,8 +15,10 @@ from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
 
 #: The rewritten Dockerfile takes care of these settings, so buildah must not see them.
 _HIDDEN_SETTINGS = ("OnBuild", "Volumes")
-#: buildah drops these from an image with an OCI manifest.
-_DOCKER_SETTINGS = ("Healthcheck", "Shell")
+#: The keys that skiff reads, in a config and in its objects "config" and "rootfs".
+_CONFIG_KEYS = ("architecture", "config", "container_config", "history", "rootfs")
+_SETTINGS_KEYS = (*_HIDDEN_SETTINGS, "Env", "Shell", "User", "WorkingDir")
+_ROOTFS_KEYS = ("diff_ids",)
 _DOCKER_TYPE = "application/vnd.docker"
 
 
@@ -31,6 +33,31 @@ class NodeImage(NamedTuple):
     config: Obj
     #: Whether it was built or loaded under this name, and not pulled.
     is_loaded: bool
+
+
+def config_for_buildah(name: str, config: Obj) -> Obj:
+    """Returns the config that buildah gets in place of a base image's own, so that it reads what skiff has read.
+
+    Raises ValueError if a key has an unusual spelling.
+    """
+    settings = config.get("config") or {}
+    rootfs = config.get("rootfs") or {}
+    _check_spelling(name, config, _CONFIG_KEYS)
+    _check_spelling(name, settings, _SETTINGS_KEYS)
+    _check_spelling(name, rootfs, _ROOTFS_KEYS)
+    result = config | {"config": {key: value for key, value in settings.items() if key not in _HIDDEN_SETTINGS}}
+    result.pop("container_config", None)
+    if rootfs.get("diff_ids") and not config.get("history"):
+        # The OCI specification makes the history optional, but buildah 1.28 cannot add a layer without one.
+        result["history"] = [{"created": EPOCH}] * len(rootfs["diff_ids"])
+    return result
+
+
+def _check_spelling(name: str, section: Obj, known_keys: Sequence[str]) -> None:
+    lower_case = [key.lower() for key in known_keys]
+    for key in section:
+        if key not in known_keys and (key.lower() in lower_case or not key.isascii()):
+            raise ValueError(f"the config of the image {name} has the misspelled key {key!r}; use another image")
 
 
 @dataclass
@@ -57,18 +84,9 @@ class BaseImages:
         if (name, platform) not in self._found:
             image_id, config = self._fetch(name, platform)
             self._require_layers(name, image_id, config)
-            settings = config.get("config") or {}
-            changes: Obj = {}
-            if any(settings.get(key) for key in (*_HIDDEN_SETTINGS, *_DOCKER_SETTINGS)):
-                changes["config"] = {key: value for key, value in settings.items() if key not in _HIDDEN_SETTINGS}
-            layers = (config.get("rootfs") or {}).get("diff_ids")
-            if layers and not config.get("history"):
-                # The OCI specification makes the history optional, but buildah 1.28 cannot add a layer without one.
-                changes["history"] = [{"created": EPOCH}] * len(layers)
-            if changes:
-                image_id = self._with_config(config | changes)
-                self._require_layers(name, image_id, config)
-            self._found[name, platform] = BaseImage(image_id.removeprefix("sha256:"), settings)
+            image_id = self._with_config(config_for_buildah(name, config))
+            self._require_layers(name, image_id, config)
+            self._found[name, platform] = BaseImage(image_id.removeprefix("sha256:"), config.get("config") or {})
         return self._found[name, platform]
 
     def _fetch(self, name: str, platform: str) -> tuple[str, Obj]:
@@ -130,7 +148,10 @@ class BaseImages:
         return self.buildah("pull", "--quiet", *self.pull_flags, f"oci:{layout.name}", cwd=layout.parent)
 
     def _with_config(self, config: Obj) -> str:
-        """Creates an image in Docker's format from layers that buildah has, and returns its ID."""
+        """Creates an image in Docker's format from layers that buildah has, and returns its ID.
+
+        With an OCI manifest, buildah would drop the settings Healthcheck and Shell.
+        """
         data = encode_json(config)
         image_id = sha256_digest(data)
         if self._has(image_id):
@@ -140,7 +161,7 @@ class BaseImages:
             "schemaVersion": 2,
             "mediaType": f"{_DOCKER_TYPE}.distribution.manifest.v2+json",
             "config": {"mediaType": f"{_DOCKER_TYPE}.container.image.v1+json", "digest": image_id, "size": len(data)},
-            "layers": [layer | {"digest": diff_id} for diff_id in config["rootfs"].get("diff_ids") or ()],
+            "layers": [layer | {"digest": diff_id} for diff_id in (config.get("rootfs") or {}).get("diff_ids") or ()],
         }
         directory = self._new_directory(image_id)
         (directory / "manifest.json").write_text(json.dumps(manifest))

@@ -399,3 +399,16 @@ async def test_a_built_image_does_not_contain_the_cache_key(
     image = await store.find("derived:1")
     assert image is not None
     assert key not in json.dumps(image.config)
+
+
+@needs_buildah
+async def test_buildah_builds_only_on_a_config_that_skiff_has_written(
+    shim: Node, store: ImageStore, victim: BuiltImage, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    config = json.loads(victim.blobs[image_id(victim)])
+    indented = json.dumps(config, indent=1).encode()
+    manifest = encode_manifest(indented, json.loads(victim.manifest)["layers"])
+    blobs = {**victim.blobs, sha256_digest(indented): indented}
+    await store.load_built(BuiltImage("skiff.local/indented:1", sha256_digest(manifest), manifest, blobs))
+    await build_on(shim, store, tmp_path, "skiff.local/indented:1")
+    assert f"FROM {sha256_digest(encode_json(config)).removeprefix('sha256:')}" in capfd.readouterr().err

@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery import Obj
+from cri_shim.images.dockerfile.base_images import config_for_buildah
 from cri_shim.images.dockerfile.context import ContextCopy
 from cri_shim.images.dockerfile.ignore_rules import IgnoreRules
 from cri_shim.images.dockerfile.inputs import BuildInputs
@@ -80,6 +81,20 @@ def test_a_mount_in_a_base_images_trigger_needs_a_recent_buildah() -> None:
 def test_a_base_image_has_only_the_triggers_that_docker_allows(trigger: str) -> None:
     with pytest.raises(ValueError, match=r"line 1: the base image has ONBUILD .* not allowed"):
         rewritten_on({"OnBuild": [trigger]}, version=(1, 43))
+
+
+@pytest.mark.parametrize(
+    "config", [{"Config": {}}, {"config": {"volumes": {}}}, {"rootfs": {"Diff_IDs": []}}, {"config": {"Größe": 1}}]
+)
+def test_a_base_image_with_an_unusual_spelling_of_a_key_is_rejected(config: Obj) -> None:
+    with pytest.raises(ValueError, match="the image base has the misspelled key"):
+        config_for_buildah("base", config)
+
+
+def test_buildah_gets_one_set_of_settings_without_those_that_the_rewriter_applies() -> None:
+    kept = {"Cmd": ["true"], "Labels": {"größe": "1", "user": "me"}}
+    settings = kept | {"OnBuild": ["RUN true"], "Volumes": {"/data": {}}}
+    assert config_for_buildah("base", {"config": settings, "container_config": settings}) == {"config": kept}
 
 
 def test_the_images_that_a_dockerfile_needs(tmp_path: Path) -> None:

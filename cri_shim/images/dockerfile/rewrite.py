@@ -468,11 +468,11 @@ def _single_ports(ports: str) -> str:
         # buildah limits the length of a line.
         return " \\\n".join(f"{port}{match[3]}" for port in range(first, last + 1))
 
-    return re.sub(r"(?<!\S)(\d+)-(\d+)(/\w+|)(?!\S)", expand, ports.lower())
+    return re.sub(r"(?<!\S)(\d+)-(\d+)(/\w+|)(?!\S)", expand, " ".join(ports.lower().split()))
 
 
 def _format_flags(flags: Sequence[tuple[str, str]]) -> tuple[str, ...]:
-    return tuple(f"{name}={quote(value)}" if value else name for name, value in flags)
+    return tuple(f"{quote(name)}={quote(value)}" if value else quote(name) for name, value in flags)
 
 
 def _format_mount(instruction: Instruction, mount: Mapping[str, str]) -> str:

@@ -80,8 +80,10 @@ def parse(text: str) -> list[Instruction]:
 
 
 def quote(value: str) -> str:
-    """Returns a word that expands to `value`."""
-    if re.fullmatch(r"[\w@%+=:,./*?-]+", value):
+    """Returns a word that expands to `value`. Raises ValueError for a line break, which no word can have."""
+    if "\n" in value:
+        raise ValueError("buildah cannot take a value with a line break; check the build arguments and the base image")
+    if re.fullmatch(r"[\w@%+=:,./*?-]+", value, re.ASCII):
         return value
     return '"' + re.sub(r'["$\\]', r"\\\g<0>", value) + '"'
 

@@ -97,6 +97,17 @@ def test_buildah_gets_one_set_of_settings_without_those_that_the_rewriter_applie
     assert config_for_buildah("base", {"config": settings, "container_config": settings}) == {"config": kept}
 
 
+@pytest.mark.parametrize("text", ["ENV COPIED=$TEXT", "WORKDIR $TEXT", "RUN --$TEXT true"])
+def test_a_value_with_a_line_break_is_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match="line break"):
+        rewritten_on({"Env": ["TEXT=one\ntwo"]}, text)
+
+
+def test_values_stay_within_their_instruction_and_word() -> None:
+    text = rewritten_on({"Env": ["PORTS=80\n443"]}, "EXPOSE $PORTS\nUSER zoë")
+    assert text.splitlines()[1:] == ["EXPOSE 80 443", 'USER "zoë"']
+
+
 def test_the_images_that_a_dockerfile_needs(tmp_path: Path) -> None:
     text = """
         ARG GO="1.26"

@@ -19,7 +19,6 @@ import click
 from component_base import subprocesses
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
-from contracts import rollbacks
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
 from cri_shim.images.dockerfile.options import NO_CONTEXT_SYMLINKS
 from cri_shim.images.dockerfile.syntax import may_write_to_context
@@ -37,7 +36,7 @@ from kubelet.entry import docker_logins
 from skiff.commands import image_targets, outdated_workloads
 from skiff.commands.cluster import ENGINE, complete_cluster
 from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail
-from skiff.commands.image_targets import RemoteNode, Target
+from skiff.commands.image_targets import Target
 from skiff.container_cluster.engine import TRANSFER_SECONDS, EngineError, find_engine
 from skiff.ctl.printing.columns import print_table
 from skiff.node.config import component_processes, image_pull_environment, settings
@@ -57,6 +56,8 @@ WORKLOAD_PATHS = (
     "/apis/batch/v1/cronjobs",
     "/apis/batch/v1/jobs",
 )
+#: Nodes of all versions begin each image of a dry run with this.
+_WOULD_REMOVE = "Would remove"
 T = TypeVar("T")
 
 
@@ -372,24 +373,27 @@ def remove(target: Target, names: tuple[str, ...], ignore_not_found: bool) -> No
 
 
 @image.command("prune", short_help="Remove unused images and the build cache.")
-@click.option("--all", "-a", "include_named", is_flag=True, help="Also remove unused images that have a name.")
+@click.option("--all", "-a", "include_named", is_flag=True, help="Also remove unused images that were pulled.")
 @click.option("--dry-run", is_flag=True, help="Only list the images that would be removed.")
 @YES
 @with_target
 def prune(target: Target, include_named: bool, dry_run: bool, yes: bool) -> None:
     """Remove the build cache, and dangling images: those whose tag has moved to a newer build.
 
-    With --all, an image stays if a container on the node uses it or, on control-plane nodes, if any workload or its
-    rollout history names it. A worker cannot see the workloads, so it keeps the images that were built or loaded on it.
+    An image that was built or loaded on the node stays for as long as it has a tag; `skiff image rm` removes it.
+    With --all, a pulled image stays only if a container on the node uses it or, on control-plane nodes, if any
+    workload or its rollout history names it.
     """
     prune_nodes = _prune_local if target.is_local else _prune_remote
+    confirmed = None
     if include_named and not (yes or dry_run):
-        prune_nodes(target, include_named, dry_run=True)
-        confirm_deletion("Built and loaded images cannot be pulled again. Remove these images?")
-    prune_nodes(target, include_named, dry_run)
+        confirmed = prune_nodes(target, include_named, dry_run=True, confirmed=None)
+        confirm_deletion("Built and loaded images with a tag stay until `skiff image rm`. Remove the images above?")
+    prune_nodes(target, include_named, dry_run, confirmed)
 
 
-def _prune_local(target: Target, include_named: bool, dry_run: bool) -> None:
+def _prune_local(target: Target, include_named: bool, dry_run: bool, confirmed: set[str] | None) -> set[str]:
+    """Returns the IDs of the unused images. If `confirmed` has an earlier result, all other images stay."""
     from skiff.commands.token import call_api
     from skiff.node.supervisor import launch  # these need Linux
 
@@ -398,49 +402,51 @@ def _prune_local(target: Target, include_named: bool, dry_run: bool) -> None:
         click.echo(f"Freed {_builder(target).prune() / 1e6:.1f} MB of build cache.")
     if not include_named and not launch.supervisor_pid(layout):
         click.echo("The node is not running, so its images were not checked.")
-        return
-    knows_workloads = include_named and settings.require(layout).role == "control-plane"
-    references = call_api(layout, _workload_images) if knows_workloads else set()
+        return set()
+    references = {TOOLBOX_IMAGE}
+    if include_named and settings.require(layout).role == "control-plane":
+        references |= call_api(layout, _workload_images)
 
-    async def remove_unused(images: ImageStore) -> None:
+    async def remove_unused(images: ImageStore) -> set[str]:
         in_use = references | await images.container_images()
-        unused = unused_images(await images.all(), in_use, include_named=include_named, include_loaded=knows_workloads)
+        unused = unused_images(await images.all(), in_use, include_named=include_named)
+        if confirmed is not None:
+            unused = [info for info in unused if info.id in confirmed]
         for info in unused:
             if not dry_run:
                 await images.remove(info.id)
             title = ", ".join(info.tags or info.digests) or _short_id(info)
-            click.echo(f"{'Would remove' if dry_run else 'Removed'} {title} ({info.size / 1e6:.1f} MB)")
+            click.echo(f"{_WOULD_REMOVE if dry_run else 'Removed'} {title} ({info.size / 1e6:.1f} MB)")
         if not unused:
             click.echo("There are no images to remove.")
+        return {info.id for info in unused}
 
-    _with_store(target, remove_unused)
+    return _with_store(target, remove_unused)
 
 
-def _prune_remote(target: Target, include_named: bool, dry_run: bool) -> None:
-    with target.remote_nodes() as (first, *workers):
-        # `load` gives an image to all nodes, but only the control-plane node knows whether a workload names it.
-        before = _image_ids(first) if workers and include_named and not dry_run else set()
-        for node in (first, *workers):
+def _prune_remote(target: Target, include_named: bool, dry_run: bool, confirmed: set[str] | None) -> set[str]:
+    """Returns the lines of a dry run that name images. Fails at a node that has unused images beyond `confirmed`.
+
+    The nodes may run an earlier version, which cannot be told which images to remove.
+    """
+    flags, listed = ["--all"] if include_named else [], set[str]()
+    with target.remote_nodes() as nodes:
+        for node in nodes:
             click.echo(f"{node.name}:")
-            node.run("prune", "--dry-run" if dry_run else "--yes", *(["--all"] if include_named else []))
-        if before and (removed := before - _image_ids(first)):
-            for node in workers:
-                node.run("rm", "--ignore-not-found", *sorted(removed))
-
-
-def _image_ids(node: RemoteNode) -> set[str]:
-    return {item["id"] for item in json.loads(node.run("list", "--output=json", quiet=True))["items"]}
+            if dry_run or confirmed is not None:
+                listing = node.run("prune", "--dry-run", *flags, quiet=True).decode()
+                listed |= {f"{node.name}: {line}" for line in listing.splitlines() if line.startswith(_WOULD_REMOVE)}
+            if dry_run:
+                click.echo(listing, nl=False)
+            elif confirmed is None or listed <= confirmed:
+                node.run("prune", "--yes", *flags)
+            else:
+                fail(f"node {node.name} now has unused images that were not listed; run this again")
+    return listed
 
 
 async def _workload_images(client: RestClient) -> set[str]:
-    """Returns the images that workloads name, and those that an unfinished rollback is about to give to them."""
-    quotas = await client.get("/api/v1/resourcequotas", {"fieldSelector": f"metadata.name={rollbacks.ROLLBACK_QUOTA}"})
-    names = set[str]()
-    for progress in filter(None, map(rollbacks.read, quotas["items"])):
-        names.update(progress.images.values())
-    for path in WORKLOAD_PATHS:
-        names.update(image_references(await client.get(path)))
-    return names
+    return {name for path in WORKLOAD_PATHS for name in image_references(await client.get(path))}
 
 
 def _short_id(info: ImageInfo) -> str:

@@ -13,7 +13,6 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from cri_shim.images.builtin_images import BUILTIN_IMAGES
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.images.image_prune import image_references, unused_images
 from kubeclient.kubeconfig import KubeConfigError
@@ -105,42 +104,42 @@ def test_prune_keeps_referenced_and_pinned_images() -> None:
     assert unused_images(images, references, include_named=True) == [dangling, old]
 
 
-@pytest.mark.parametrize(("role", "removed"), [("control-plane", ["docker.io/library/app:1"]), ("worker", [])])
-def test_prune_removes_built_images_only_if_no_workload_names_them(
-    role: str, removed: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("flags", [["--yes"], []])
+def test_prune_keeps_built_images_and_those_that_it_has_not_listed(
+    flags: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tags = ["docker.io/library/app:1", "docker.io/library/app:2", *BUILTIN_IMAGES]
-    built = [ImageInfo(tag, {}, "", 0, [tag], names=[tag], pinned=True, loaded_at={tag: 1}) for tag in tags]
-    sandbox = ImageInfo("pause", {}, "", 0, names=["registry.example/pause:1"], pinned=True)
-    store = AsyncMock(all=AsyncMock(return_value=[*built, sandbox]), container_images=AsyncMock(return_value=set()))
+    tag = "skiff.local/app:1"
+    present = [ImageInfo("built", {}, "", 0, [tag], names=[tag], pinned=True, loaded_at={tag: 1})]
+    present.append(ImageInfo("old", {}, "", 0, names=["old"]))
+    store = AsyncMock(all=AsyncMock(return_value=present), container_images=AsyncMock(return_value=set()))
     monkeypatch.setattr(image, "_with_store", lambda _, action: asyncio.run(action(store)))
     monkeypatch.setattr(image, "_builder", lambda _: Mock(prune=lambda: 0))
-    monkeypatch.setattr("skiff.node.config.settings.require", lambda _: Mock(role=role))
-    monkeypatch.setattr("skiff.commands.token.call_api", lambda *_: {"app:2"})
-    result = CliRunner().invoke(image.image, ["prune", "--all", "--yes", f"--state-dir={tmp_path}"])
+    monkeypatch.setattr(image, "confirm_deletion", lambda _: present.append(ImageInfo("new", {}, "", 0, names=["new"])))
+    monkeypatch.setattr("skiff.node.config.settings.require", lambda _: Mock(role="control-plane"))
+    monkeypatch.setattr("skiff.commands.token.call_api", lambda *_: set())
+    result = CliRunner().invoke(image.image, ["prune", "--all", *flags, f"--state-dir={tmp_path}"])
     assert result.exit_code == 0, result.output
-    assert [call.args[0] for call in store.remove.call_args_list] == removed
+    assert [call.args[0] for call in store.remove.call_args_list] == ["old"]
 
 
-@pytest.mark.parametrize(("flag", "left"), [("--yes", {"named"}), ("--dry-run", {"named", "unused"})])
-def test_workers_lose_the_images_that_their_control_plane_node_has_pruned(
-    flag: str, left: set[str], monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("added", "left"), [([], []), (["new:1"], ["old:1", "new:1"])])
+def test_prune_stops_if_a_remote_node_has_more_to_remove_than_it_listed(
+    added: list[str], left: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    images = {"control-plane": {"named", "unused"}, "worker": {"named", "unused"}}
+    def run(_: image_targets.RemoteNode, *arguments: str, quiet: bool = False) -> bytes:
+        if "--yes" in arguments:
+            unused.clear()
+        return "".join(f"Would remove {name} (1.0 MB)\n" for name in unused).encode()
 
-    def run(node: image_targets.RemoteNode, *arguments: str, quiet: bool = False) -> bytes:
-        if arguments[0] == "rm":
-            images[node.name] -= set(arguments)
-        elif arguments == ("prune", "--yes", "--all") and node.name == "control-plane":
-            images[node.name].remove("unused")
-        return json.dumps({"items": [{"id": name} for name in images[node.name]]}).encode()
-
-    members = [image_targets.RemoteNode(name, ()) for name in images]
+    unused = ["old:1"]
+    monkeypatch.setattr(image, "confirm_deletion", lambda _: unused.extend(added))
     monkeypatch.setattr(image_targets.RemoteNode, "run", run)
-    monkeypatch.setattr(image_targets.Target, "remote_nodes", lambda _: nullcontext(members))
-    result = CliRunner().invoke(image.image, ["prune", "--all", flag, "--cluster=dev", "--engine=docker"])
-    assert result.exit_code == 0, result.output
-    assert images == {"control-plane": left, "worker": left}
+    monkeypatch.setattr(
+        image_targets.Target, "remote_nodes", lambda _: nullcontext([image_targets.RemoteNode("a", ())])
+    )
+    result = CliRunner().invoke(image.image, ["prune", "--all", "--cluster=dev", "--engine=docker"])
+    assert (result.exit_code, unused) == (len(added), left)
+    assert "Would remove old:1" in result.output
 
 
 def test_join_token_is_on_no_command_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

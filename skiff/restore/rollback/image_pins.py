@@ -17,7 +17,7 @@ from diagnostics.why.objects import field
 from kubeclient.drain import is_mirror_pod
 from skiff.operations.inventory import HOSTNAME
 from skiff.repository.saved_objects import SavedObject
-from skiff.restore.namespace import workload_state
+from skiff.restore.namespace import object_differences, workload_state
 
 _DIGEST = re.compile(r"(?P<repository>.*@)?(?P<digest>sha256:[0-9a-f]{64})")
 
@@ -67,11 +67,15 @@ class NodeImages:
 
 
 def moved_tags(
-    stored: Sequence[SavedObject], live: Sequence[SavedObject], on_nodes: NodeImages | None = None
+    stored: Sequence[SavedObject],
+    live: Sequence[SavedObject],
+    on_nodes: NodeImages | None = None,
+    managed: Collection[str] = (),
 ) -> dict[str, list[Report]]:
     """Returns the reports at the backup for each tag that now has another image, or probably has, newest pod last.
 
     Otherwise an upgrade by a tag such as `latest` would not be undone. `stored` includes the backup's pods.
+    Something would write the `managed` tags back, so their pull policy alone does not make them count.
     """
     before, now, on_nodes = reports_by_tag(stored), reports_by_tag(live), on_nodes or NodeImages()
     always_pulled = {c.get("image") for obj in stored for c in _containers(obj) if c.get("imagePullPolicy") == "Always"}
@@ -83,10 +87,27 @@ def moved_tags(
         else:  # its pods are stopped, and any node may have pulled a newer image for them
             has_moved = not all(on_nodes.still_has(tag, report) for report in reports)
         # Only its registry knows what the next pull brings.
-        is_pulled_again = tag in always_pulled and not all(map(_is_id, images))
+        is_pulled_again = tag in always_pulled and tag not in managed and not all(map(_is_id, images))
         if has_moved or is_pulled_again or on_nodes.may_differ(tag, images):
             moved[tag] = reports
     return moved
+
+
+def unchanged_pods(saved: Sequence[SavedObject], live: Sequence[SavedObject]) -> set[str]:
+    """Returns the RESOURCE/NAME of the pods without a controller that have their saved content and images.
+
+    A pin would make the rollback create them again, which loses their emptyDirs and their containers' files.
+    """
+    present, found = {str(obj): obj for obj in live}, set()
+    for pod in (obj for obj in saved if obj.resource == "pods"):
+        now = present.get(str(pod))
+        if now and reports_by_tag([pod]) == reports_by_tag([now]) and not object_differences.describe(pod, now.body):
+            found.add(str(pod))
+    return found
+
+
+def users(tag: str, objects: Sequence[SavedObject]) -> list[SavedObject]:
+    return [obj for obj in objects if tag in _images([obj])]
 
 
 def choose(
@@ -101,7 +122,7 @@ def choose(
     for tag, reports in moved.items():
         image = reports[-1].image
         nodes = {report.node for report in reports if report.image == image}
-        users = [obj for owner in saved for obj in (owner, *owner.dependents) if tag in _images([obj])]
+        workloads = users(tag, [obj for owner in saved for obj in (owner, *owner.dependents)])
         saved_ids = sorted(image_id for saved_tag, image_id in evidence.saved_images if saved_tag == tag)
         if reports[-1].is_foreign and len(saved_ids) == 1:  # a local image has no repository to pull from
             chosen[tag] = saved_ids[0]
@@ -109,7 +130,7 @@ def choose(
             not nodes.isdisjoint(evidence.trusted_nodes)
             or (tag, image) in evidence.saved_images
             or ("@" in image and nodes == {report.node for report in reports})
-            or all(_possible_nodes(obj, evidence.volume_nodes) <= nodes for obj in users)
+            or all(_possible_nodes(obj, evidence.volume_nodes) <= nodes for obj in workloads)
         ):
             chosen[tag] = image
         elif accepted := [report.image for report in reports if report.image in in_templates]:
@@ -140,6 +161,13 @@ def describe_untagged(images: Mapping[str, str], on_nodes: NodeImages) -> list[s
         for image in images.values()
         if _is_id(image) and reasons
     ]
+
+
+def describe_managed(tag: str) -> str:
+    return (
+        f"warning: {tag} is pulled again, and may be newer then; it gets no digest, since an operator or a sync would "
+        "remove that"
+    )
 
 
 def describe_unconfirmed(tag: str, reports: Sequence[Report]) -> str:

@@ -282,10 +282,12 @@ class _Comparison:
         pod_quota.show_jobs_as_before(live, earlier)
         running = (obj for obj in live if obj.resource == JOBS and not workload_state.is_finished(JOBS, obj.body))
         jobs = frozenset(job.body["metadata"]["uid"] for job in running if not job.body["spec"].get("suspend"))
-        on_nodes = image_pins.NodeImages()
+        unchanged = image_pins.unchanged_pods(self._saved, live)
+        pinnable = [obj for obj in self._saved if str(obj) not in unchanged]
+        on_nodes, moved = image_pins.NodeImages(), dict[str, list[image_pins.Report]]()
         if not self._is_confirmed:  # otherwise the images are chosen
             on_nodes = await node_images.query(self._cluster, self._stored)
-        moved = image_pins.moved_tags(self._stored, live, on_nodes)
+            moved = await self._find_moved_tags(live, on_nodes, unchanged)
         hostnames = node_pins.choose(self._saved, live, earlier.hostnames if earlier else {})
         node_pins.pin(self._saved, hostnames)
         self._progress = Progress(
@@ -298,7 +300,7 @@ class _Comparison:
             jobs=jobs,
         )
         if earlier and earlier.target == target:
-            image_pins.pin(self._saved, earlier.images)
+            image_pins.pin(pinnable, earlier.images)
             if reason := self._reason_to_begin_anew(earlier, live):
                 self._progress = replace(self._progress, images={**earlier.images, **self._progress.images})
                 self.lines.append(f"begin anew, since {reason}")
@@ -314,11 +316,31 @@ class _Comparison:
             )
         if not self._is_confirmed and await self._may_have_new_writes():
             self._progress = replace(self._progress, may_have_new_writes=True, jobs=jobs)
-        image_pins.pin(self._saved, self._progress.images)
+        image_pins.pin(pinnable, self._progress.images)
         self.lines += image_pins.describe_foreign(moved, self._progress.images)
         self.lines += image_pins.describe_untagged(self._progress.images, on_nodes)
         unconfirmed = sorted(moved.keys() - self._progress.images.keys())
         self.obstacles += [image_pins.describe_unconfirmed(tag, moved[tag]) for tag in unconfirmed]
+
+    async def _find_moved_tags(
+        self, live: Sequence[SavedObject], on_nodes: image_pins.NodeImages, unchanged_pods: set[str]
+    ) -> dict[str, list[image_pins.Report]]:
+        stored = [obj for obj in self._stored if obj.namespace == self._namespace and str(obj) not in unchanged_pods]
+        live = [obj for obj in live if str(obj) not in unchanged_pods]
+        suspected = image_pins.moved_tags(stored, live, on_nodes)
+        managed = [tag for tag in suspected if await self._is_managed(image_pins.users(tag, self._saved))]
+        moved = image_pins.moved_tags(stored, live, on_nodes, managed)
+        self.lines += [image_pins.describe_managed(tag) for tag in managed if tag not in moved]
+        return moved
+
+    async def _is_managed(self, workloads: Sequence[SavedObject]) -> bool:
+        """Returns whether an operator or a running sync would undo a change of one of these workloads."""
+        if any(field(obj.body, "metadata.ownerReferences") for obj in workloads):
+            return True
+        if self._flags.is_sync_paused:
+            return False
+        changes = [Step(Action.REVERT, obj, live=obj.body) for obj in workloads]
+        return bool(await objects.managers(self._cluster, changes))
 
     def _reason_to_begin_anew(self, earlier: Progress, live: Sequence[SavedObject]) -> str:
         """Returns why it is not enough to finish an earlier rollback to the same backup; or ""."""

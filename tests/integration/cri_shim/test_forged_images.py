@@ -333,6 +333,8 @@ async def test_the_image_of_a_rollback_is_pinned_saved_and_shared(
     assert await saved_images.resolve_tags(layout, [victim.name, tag, "none", "?"]) == {victim.name: [new], tag: [old]}
     assert [image.pinned for image in await store.all() if image.id == old] == [True]
     assert await backed_up(shim, tag) == [await served_to_other_nodes(shim, tag)] == [victim.manifest_digest]
+    assert await store.remove(tag)
+    assert await saved_images.resolve_tags(layout, [victim.name, tag, old]) == {victim.name: [new]}
 
 
 @pytest.mark.usefixtures("store")

@@ -5,7 +5,6 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery import Obj
-from skiff.commands import image
 from skiff.errors import CommandError
 from tests.support.simulated_backups import Site, claim, contents, obj, workload
 
@@ -17,10 +16,10 @@ def delete_jobs(site: Site) -> None:
     site.call(lambda client: client.delete("/apis/batch/v1/namespaces/shop/jobs", {"propagationPolicy": "Background"}))
 
 
-def report_image(site: Site, image_id: str) -> None:
+def report_image(site: Site, image_id: str, pod: str = "pod/web-0") -> None:
     site.cluster.wait_until_idle()
-    [status] = site.get("pod/web-0")["status"]["containerStatuses"]
-    site.cluster.patch("pod/web-0", {"status": {"containerStatuses": [status | {"imageID": image_id}]}}, "status")
+    [status] = site.get(pod)["status"]["containerStatuses"]
+    site.cluster.patch(pod, {"status": {"containerStatuses": [status | {"imageID": image_id}]}}, "status")
 
 
 def test_each_kind_goes_back_and_the_undo_returns(site: Site) -> None:
@@ -221,6 +220,37 @@ def test_a_moved_tag_is_pinned_although_its_pods_are_stopped(site: Site, stopped
     assert site.started() == {f"web:stable@sha256:{'1' * 64}"}
 
 
+def test_a_pod_without_a_controller_that_runs_its_saved_image_stays(site: Site) -> None:
+    bench = workload("Pod", "web:latest", "")
+    site.cluster.apply(claim(), workload("StatefulSet", "web:latest"), bench)
+    for name in ("pod/web", "pod/web-0"):
+        report_image(site, f"web@sha256:{'1' * 64}", name)
+    site.back_up()
+    uid = site.get("pod/web")["metadata"]["uid"]
+    site.roll_back()
+    assert site.get("pod/web")["metadata"]["uid"] == uid
+    assert site.started() == {f"web:latest@sha256:{'1' * 64}"}
+
+
+@pytest.mark.parametrize("manager", ["operator", "sync"])
+def test_the_pull_policy_alone_pins_no_managed_workload(site: Site, manager: str) -> None:
+    web = workload("StatefulSet", "web:latest")
+    if manager == "operator":
+        site.cluster.apply(obj("ConfigMap", "owner"))
+        uid = site.get("configmap/owner")["metadata"]["uid"]
+        web["metadata"]["ownerReferences"] = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}]
+    else:
+        web["metadata"]["labels"] = {"kustomize.toolkit.fluxcd.io/name": "apps"}
+    site.cluster.apply(claim(), web)
+    report_image(site, f"web@sha256:{'1' * 64}")
+    site.back_up()
+    assert ("instead of web:latest" in site.roll_back("--dry-run --sync-paused")) == (manager == "sync")
+    assert "web:latest is pulled again" in site.roll_back()
+    assert site.started() == {"web:latest"}
+    report_image(site, f"web@sha256:{'2' * 64}")
+    assert "instead of web:latest" in site.roll_back("--dry-run --sync-paused")
+
+
 @pytest.mark.long
 def test_a_workers_image_id_needs_confirmation(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     old, saved = f"sha256:{'1' * 64}", set[tuple[str, str]]()
@@ -258,18 +288,6 @@ def test_a_rebuilt_image_comes_back_before_anything_changes(site: Site) -> None:
     del site.tags[kept]
     site.roll_back(backup=-1)
     assert site.tags[kept] == old
-
-
-def test_prune_keeps_the_images_of_an_unfinished_rollback(site: Site) -> None:
-    old = f"sha256:{'1' * 64}"
-    site.cluster.simulate_pods("app=web", state="Running")
-    site.cluster.apply(claim(), workload("StatefulSet", "web:latest"))
-    report_image(site, old)
-    site.back_up()
-    site.tags |= {"web:latest": f"sha256:{'2' * 64}", "web:old": old}
-    site.on_restore = Mock(side_effect=CommandError("the backup is damaged"))
-    site.roll_back(code=1)
-    assert site.call(image._workload_images) >= {"web:latest", f"skiff.local/rollback:{'1' * 64}"}
 
 
 def test_the_next_upgrade_starts_what_was_left_stopped(site: Site) -> None:

@@ -11,6 +11,7 @@ from component_base.async_subprocesses import ProcessResult, run_subprocess
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.locks import KeyedLocks
 from component_base.tasks import run_shielded
+from kubelet.volumes import worker_directories
 from kubelet.volumes.mounts import MountOperations, unmount_all
 from kubelet.volumes.projected_files import VolumeError
 
@@ -56,7 +57,8 @@ class VolumeMounter:
             if str(target) in self._mounts.mount_points(target):
                 return False
             target.mkdir(mode=0o750, parents=True, exist_ok=True)
-            self._mounts.bind(source, str(target), bidirectional)
+            with worker_directories.pinned(self.root, source) as pinned:
+                self._mounts.bind(pinned, str(target), bidirectional)
             return True
 
         is_new = await run_isolated(uid, mount)

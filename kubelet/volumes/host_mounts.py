@@ -27,7 +27,7 @@ async def check_persistent_volume(volume: Obj, uid: str, disks: VolumeMounter) -
     source = volume["spec"].get("hostPath") or volume["spec"].get("local")
     target = disks.target(uid, volume["metadata"]["name"])
     if source and not is_local_path_volume(volume) and not await disks.is_mounted(str(target)):
-        await run_isolated_with_timeout(source["path"], worker_directories.check, disks.root, source["path"])
+        await run_isolated_with_timeout(source["path"], worker_directories.resolve, disks.root, source["path"])
         await run_isolated_with_timeout(source["path"], check_mounted, source["path"])
 
 

@@ -115,37 +115,47 @@ def read_file(root: Path, relative: str, limit: int) -> bytes | None:
     return content
 
 
-def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = False) -> None:
+def bind_subpath(
+    root: Path, relative: str, target: Path, bidirectional: bool = False, follows_links: bool = True
+) -> None:
     """Bind-mounts root/relative at `target`, and creates both if needed. Idempotent."""
     mode = stat.S_IMODE(os.stat(root).st_mode) if root.is_dir() else 0o755
-    # Atomic volumes consist of symlinks: follows those that stay inside the volume before the safe walk.
-    resolved = os.path.realpath(root / relative)
-    base = os.path.realpath(root)
-    if resolved != base and not resolved.startswith(base + os.sep):
-        raise VolumeError(f'subPath "{relative}" is outside of its volume')
-    descriptor = open_subpath(root, os.path.relpath(resolved, base) if os.path.exists(resolved) else relative, mode)
+    if follows_links:
+        # Atomic volumes consist of symlinks: follows those that stay inside the volume before the safe walk.
+        resolved = os.path.realpath(root / relative)
+        base = os.path.realpath(root)
+        if resolved != base and not resolved.startswith(base + os.sep):
+            raise VolumeError(f'subPath "{relative}" is outside of its volume')
+        if os.path.exists(resolved):
+            relative = os.path.relpath(resolved, base)
+    descriptor = open_subpath(root, relative, mode)
     try:
-        source_stat = os.fstat(descriptor)
-        if not os.path.exists(target) and mount_points(target):  # its filesystem has died, and `root` is a new mount
-            unmount(str(target))
-        if target.exists():
-            if os.path.samestat(target.stat(), source_stat):
-                return
-            if str(target) in mount_points(target):
-                unmount(str(target))
-            # It may have been made for a file, and now there is a directory: a ConfigMap may have lost the key.
-            if target.is_dir():
-                target.rmdir()
-            else:
-                target.unlink()
-        target.parent.mkdir(parents=True, exist_ok=True)
-        if stat.S_ISDIR(source_stat.st_mode):
-            target.mkdir(exist_ok=True)
-        else:
-            target.touch()
-        bind(f"/proc/self/fd/{descriptor}", str(target), bidirectional)
+        ensure_bound(f"/proc/self/fd/{descriptor}", target, bidirectional)
     finally:
         os.close(descriptor)
+
+
+def ensure_bound(source: str, target: Path, bidirectional: bool) -> None:
+    """Bind-mounts a file or directory at `target`, which it creates, in place of whatever else is mounted there."""
+    source_stat = os.stat(source)
+    if not os.path.exists(target) and mount_points(target):  # its filesystem has died, and `source` is a new mount
+        unmount(str(target))
+    if target.exists():
+        if os.path.samestat(target.stat(), source_stat):
+            return
+        if str(target) in mount_points(target):
+            unmount(str(target))
+        # It may have been made for a file, and now there is a directory: a ConfigMap may have lost the key.
+        if target.is_dir():
+            target.rmdir()
+        else:
+            target.unlink()
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if stat.S_ISDIR(source_stat.st_mode):
+        target.mkdir(exist_ok=True)
+    else:
+        target.touch()
+    bind(source, str(target), bidirectional)
 
 
 def link_block_device(root: Path, uid: str, plugin: str, volume: str, device: str) -> None:

@@ -1,6 +1,7 @@
 """Finds the volumes behind a pod's PersistentVolumeClaims on this node, and checks whether the pod may use them."""
 
 import asyncio
+import contextlib
 import os
 import stat
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from apimachinery import Obj
 from apimachinery.integers import parse_unsigned
 from component_base.clock import SystemClock
 from component_base.isolated_io import run_isolated_with_timeout
+from component_base.safe_paths import open_beneath, pinned_directory
 from contracts import sized_volumes, volume_records
 from contracts.local_path_volumes import VOLUME_NAME
 from contracts.volume_records import VolumeRecord
@@ -21,7 +23,7 @@ from kubeclient.paths import path_segment
 from kubelet.api import ApiServerClient
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import HostPath, Pod, Volume
-from kubelet.volumes import host_mounts
+from kubelet.volumes import host_mounts, worker_directories
 from kubelet.volumes.csi.driver import CsiVolumeSource, source_from_inline_volume, source_from_pv
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
@@ -204,7 +206,7 @@ async def _mount_pv(
         host_path = msgspec.convert(pv_spec["hostPath"], HostPath)
         if pv_spec.get("volumeMode") == "Block":
             raise VolumeError(f"{host_path.path} is not a local volume's block device")
-        await run_isolated_with_timeout(host_path.path, check_host_path, host_path)
+        await run_isolated_with_timeout(host_path.path, prepare_host_path, disks.root, host_path)
         return ClaimedVolume(host_path.path, False, HOST_PATH, read_only=read_only, host_path=host_path)
     if pv_spec.get("nfs"):
         return await _mount_nfs(disks, pod, name, pv_spec, read_only)
@@ -299,6 +301,8 @@ async def _mount_local(disks: VolumeMounter, pod: Pod, name: str, pv_spec: Obj, 
         error_prefix = f'MountVolume.NewMounter initialization failed for volume "{name}"'
         raise VolumeError(f'{error_prefix} : path "{path}" does not exist')
     is_disk = await run_isolated_with_timeout(path, Path(path).is_block_device)
+    if is_disk and await run_isolated_with_timeout(path, worker_directories.resolve, disks.root, path) is not None:
+        raise VolumeError(f"{path} is a block device in a directory from a worker's backup; use its path in /dev")
     if pv_spec.get("volumeMode") == "Block":
         if not is_disk:
             raise VolumeError(f"{path} is not a local volume's block device")
@@ -327,6 +331,17 @@ _HOST_PATH_TYPES: dict[str, tuple[Callable[[int], bool], str]] = {
     "CharDevice": (stat.S_ISCHR, "a character device"),
     "BlockDevice": (stat.S_ISBLK, "a block device"),
 }
+
+
+def prepare_host_path(root: Path, source: HostPath) -> None:
+    """Runs `check_host_path`, but creates nothing behind a worker's link. Raises VolumeError or OSError."""
+    real, path_type = worker_directories.resolve(root, source.path), source.type or ""
+    if real and path_type == "DirectoryOrCreate":
+        os.close(open_beneath("/", real.parts[1:], 0o755))
+    elif real and path_type == "FileOrCreate":
+        with pinned_directory("/", real.parent.parts[1:]) as parent, contextlib.suppress(FileExistsError):
+            (parent / real.name).touch(0o644, exist_ok=False)
+    check_host_path(msgspec.structs.replace(source, type=path_type.removesuffix("OrCreate")) if real else source)
 
 
 def check_host_path(source: HostPath) -> None:

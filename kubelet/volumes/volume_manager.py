@@ -40,6 +40,7 @@ from kubelet.volumes.mounts import (
     SUBPATHS,
     MountOperations,
     bind_subpath,
+    ensure_bound,
     link_block_device,
     read_file,
     unlink_block_devices,
@@ -49,9 +50,9 @@ from kubelet.volumes.ownership import apply_fs_group
 from kubelet.volumes.persistent_volumes import (
     HOST_PATH,
     ClaimedVolume,
-    check_host_path,
     is_pvc_csi_or_nfs_volume,
     mount_claimed_volumes,
+    prepare_host_path,
 )
 from kubelet.volumes.projected_credentials import ProjectedCredentials
 from kubelet.volumes.projected_files import (
@@ -144,7 +145,7 @@ class VolumeManager:
             if volume.hostPath is not None and volume.name not in self.volume_paths(pod.uid):
                 source = self._remap_host_path(volume.hostPath)
                 try:
-                    await run_isolated_with_timeout(source.path, self._check_host_path, source)
+                    await run_isolated_with_timeout(source.path, prepare_host_path, self._root, source)
                 except (OSError, ValueError, VolumeError) as error:
                     errors.append(_setup_error(volume.name, error))
         paths = await run_isolated(pod.uid, self._write_volumes, pod, payloads, errors)
@@ -197,15 +198,11 @@ class VolumeManager:
             )  # without a type, nothing else would notice a hang
             if claimed is not None:
                 await run_isolated_with_timeout(source.path, host_mounts.check_mounted, source.path)
-            await run_isolated_with_timeout(source.path, self._check_host_path, source)
+            await run_isolated_with_timeout(source.path, prepare_host_path, self._root, source)
         elif claimed is not None:
             if await self._has_lost_mount(claimed):
                 raise VolumeError(f"{claimed.path} is no longer mounted")
             await run_isolated_with_timeout(claimed.path, os.stat, claimed.path)
-
-    def _check_host_path(self, source: HostPath) -> None:
-        worker_directories.check(self._root, source.path)  # first, since the other may create a file behind a link
-        check_host_path(source)
 
     async def _has_lost_mount(self, claimed: ClaimedVolume) -> bool:
         return claimed.is_kubelet_mount and not await self._disks.is_mounted(claimed.path)
@@ -391,23 +388,39 @@ class VolumeManager:
                 mount.image_sub_path = sub_path
                 mount.readonly = True
                 continue
-            source = paths.get(volume_mount.name)
-            if source is None:
+            if volume_mount.name not in paths:
                 raise ContainerConfigError(f'volume "{volume_mount.name}" is not mounted')
-            if sub_path:
-                target = self.pod_dir(pod.uid) / SUBPATHS / volume_mount.name / container.name / str(index)
-                claimed = self.claimed_volumes(pod.uid).get(volume_mount.name)
-                on_host = claimed.directory if claimed and claimed.local_pv_name and claimed.directory else source
-                try:
-                    worker_directories.check(self._root, os.path.join(on_host, sub_path))
-                    bind_subpath(Path(source), sub_path, target, volume_mount.mountPropagation == "Bidirectional")
-                except (OSError, ValueError, VolumeError) as error:
-                    subject = f'volumeMount "{volume_mount.name}" of container "{container.name}"'
-                    raise ContainerConfigError(f"failed to prepare subPath for {subject}: {error}") from error
-                source = str(target)
-            mount.host_path = source
+            target = self.pod_dir(pod.uid) / SUBPATHS / volume_mount.name / container.name / str(index)
+            is_bidirectional = volume_mount.mountPropagation == "Bidirectional"
+            try:
+                mount.host_path = self._bind(pod, volume_mount.name, sub_path, target, is_bidirectional)
+            except (OSError, ValueError, VolumeError) as error:
+                subject = f'volumeMount "{volume_mount.name}" of container "{container.name}"'
+                part = "subPath" if sub_path else "hostPath"
+                raise ContainerConfigError(f"failed to prepare {part} for {subject}: {error}") from error
             mount.readonly = volume_mount.readOnly or volume_mount.name in read_only_volumes
         return cri_mounts
+
+    def _bind(self, pod: Pod, name: str, sub_path: str, target: Path, is_bidirectional: bool) -> str:
+        """Returns the path that the runtime mounts. That is `target` if a container could redirect the volume's own."""
+        source, claimed = self.volume_paths(pod.uid)[name], self.claimed_volumes(pod.uid).get(name)
+        is_host_path = any(volume.name == name and volume.hostPath for volume in pod.used_volumes())
+        if not (sub_path or is_host_path or (claimed and claimed.host_path)):
+            return source
+        # Like the runtime, this creates a missing hostPath.
+        with worker_directories.pinned(self._root, source, 0o755) as pinned:
+            if not sub_path:
+                if pinned == source:
+                    return source
+                ensure_bound(pinned, target, is_bidirectional)
+                return str(target)
+            on_host = claimed.directory if claimed and claimed.local_pv_name and claimed.directory else source
+            if real := worker_directories.resolve(self._root, os.path.join(on_host, sub_path)):
+                if not real.is_relative_to(base := os.path.realpath(on_host)):
+                    raise VolumeError(f'subPath "{sub_path}" is outside of its volume')
+                sub_path = str(real.relative_to(base))
+            bind_subpath(Path(pinned), sub_path, target, is_bidirectional, follows_links=real is None)
+        return str(target)
 
     def devices(self, pod: Pod, container: Container) -> list[cri.Device]:
         """Returns the container's volumeDevices."""

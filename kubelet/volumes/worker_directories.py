@@ -3,16 +3,21 @@
 A host directory that is restored from another node's backup keeps its links, since absolute ones have a meaning inside
 a container. But the path of a hostPath or `local` volume is resolved on the host, and a compromised worker may have
 made a part of it a link to `/`. So the restore records such directories in a file of the kubelet's root directory.
+
+A container can swap the entries of such a directory at any time. So a path through one is resolved once, opened without
+following links, and mounted by its descriptor.
 """
 
+import contextlib
 import errno
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import msgspec
 
 from component_base.durability import make_directories, write_private
+from component_base.safe_paths import open_beneath
 
 FILE = "directories-from-workers.json"
 #: The kernel's limit; see path_resolution(7).
@@ -34,37 +39,60 @@ def _read(root: Path) -> dict[str, str]:
         raise OSError(errno.EBADMSG, f"{root / FILE} is damaged") from None
 
 
-def check(root: Path, path: str) -> None:
-    """Raises OSError if a link from a worker leads a path out of that worker's directories. Blocks."""
-    if (workers := _read(root)) and (link := _find_escape(path, workers)):
-        raise PermissionError(
-            f"{str(link)!r} is a symbolic link from a worker's backup, and leads out of the restored directories; "
-            "replace the link, or mount its target if you trust it"
-        )
+def resolve(root: Path, path: str) -> Path | None:
+    """Returns the real path if it depends on an entry of a worker's directory, otherwise None. Blocks.
 
-
-def _find_escape(path: str, workers: Mapping[str, str]) -> Path | None:
-    """Resolves a path, and returns the first link from a worker unless the rest stays in that worker's directories."""
+    Raises OSError if a link from a worker leads it out of that worker's directories.
+    """
+    if not (workers := _read(root)):
+        return None
     current, pending, links = Path("/"), path.split("/")[::-1], 0
-    first_link, origin = None, None
+    first_link, origin, depends_on_worker = None, None, False
     while pending:
-        name = pending.pop()
+        if (name := pending.pop()) in ("", "."):
+            continue
+        worker = _worker_of(current, workers)
+        depends_on_worker |= worker is not None
         entry = current.parent if name == ".." else current / name
         if not (target := _link_target(entry)):
             current = entry
             continue
-        worker = _worker_of(current, workers)
         if first_link is None and worker is not None:
             first_link, origin = entry, worker
         # No link of the host may come after it: those in /proc lead elsewhere for the container runtime.
         if first_link and worker != origin:
-            return first_link
+            raise _escape_error(first_link)
         if (links := links + 1) > _MAX_LINKS:
             raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
         if target.startswith("/"):
             current = Path("/")
         pending += reversed(target.split("/"))
-    return first_link if _worker_of(current, workers) != origin else None
+    if first_link and _worker_of(current, workers) != origin:
+        raise _escape_error(first_link)
+    return current if depends_on_worker else None
+
+
+@contextlib.contextmanager
+def pinned(root: Path, path: str, mkdir_mode: int | None = None) -> Iterator[str]:
+    """Yields a path that leads this process to the result of `resolve`, even if that is replaced; or else `path`.
+
+    With `mkdir_mode`, a missing result is created as a directory. Blocks. Raises OSError.
+    """
+    if (real := resolve(root, path)) is None:
+        yield path
+        return
+    descriptor = open_beneath("/", real.parts[1:], mkdir_mode)
+    try:
+        yield f"/proc/self/fd/{descriptor}"
+    finally:
+        os.close(descriptor)
+
+
+def _escape_error(link: Path) -> PermissionError:
+    return PermissionError(
+        f"{str(link)!r} is a symbolic link from a worker's backup, and leads out of the restored directories; "
+        "replace the link, or mount its target if you trust it"
+    )
 
 
 def _link_target(path: Path) -> str:

@@ -109,6 +109,77 @@ async def test_nothing_is_mounted_through_a_workers_link_out_of_its_directory(
     assert (await start(manager, owner) / "file").read_text() == "kept"
 
 
+@pytest.mark.parametrize("kind", ["local", "hostPath", "inline"])
+@pytest.mark.parametrize("sub_path", ["", "inner", "restored/www"])
+async def test_a_link_that_is_swapped_in_after_a_check_is_not_mounted(
+    kind: str, sub_path: str, tmp_path: Path, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A container with the parent directory swaps it in: after each check in turn, and last before the runtime."""
+    restored, mount = data.with_name("restored"), {"name": "data", "mountPath": "/d", "subPath": sub_path}
+    path = data.parent if sub_path == "restored/www" else restored / "www"
+    for directory in (restored / "www/inner", restored / "www", data / "inner"):
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / "file").write_text("own" if directory.is_relative_to(restored) else "foreign")
+    (restored / "other").symlink_to(data)
+    worker_directories.record(tmp_path / "root", str(restored), "w")
+    owner = pod({"a": {"volumeMounts": [mount]}})
+    if kind == "inline":
+        source = {"name": "data", "hostPath": {"path": str(path)}}
+        owner = make_pod("a", extra={"a": {"volumeMounts": [mount]}}, volumes=[source])
+    resolve, checks_left = worker_directories.resolve, 0
+
+    def swap() -> None:
+        for old, new in (("www", "spare"), ("other", "www"), ("spare", "other")):
+            (restored / old).rename(restored / new)
+
+    def resolve_and_swap(root: Path, checked: str) -> Path | None:
+        nonlocal checks_left
+        result = resolve(root, checked)
+        if (checks_left := checks_left - 1) == 0:
+            swap()
+        return result
+
+    monkeypatch.setattr(worker_directories, "resolve", resolve_and_swap)
+    (container := tmp_path / "container").mkdir()
+    seen = []
+    for attempt in range(1, 8):
+        manager, checks_left = volumes(tmp_path, path, kind, mounts), attempt
+        with contextlib.suppress(VolumeError, ContainerConfigError):
+            host_path = await start(manager, owner)
+            if checks_left > 0:
+                swap()
+            mounts.bind(str(host_path), str(container))
+            seen.append((container / "file").read_text())
+            mounts.unmount(str(container))
+        await manager.tear_down(owner.uid)
+        swap()
+    assert set(seen) == {"own"}
+    assert (restored / "www/file").read_text() == "own"
+
+
+@pytest.mark.parametrize("path_type", ["", "DirectoryOrCreate", "FileOrCreate"])
+@pytest.mark.parametrize("is_swapped", [False, True])
+async def test_a_missing_host_path_is_not_created_behind_a_workers_link(
+    path_type: str, is_swapped: bool, tmp_path: Path, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def resolve_and_swap(root: Path, checked: str) -> Path | None:
+        result = resolve(root, checked)
+        if is_swapped:
+            path.symlink_to(data / "created")
+        return result
+
+    (restored := data.with_name("restored")).mkdir()
+    path, resolve = restored / "new", worker_directories.resolve
+    worker_directories.record(tmp_path / "root", str(restored), "w")
+    monkeypatch.setattr(worker_directories, "resolve", resolve_and_swap)
+    source = {"name": "data", "hostPath": {"path": str(path), "type": path_type}}
+    owner = make_pod("a", extra={"a": {"volumeMounts": [{"name": "data", "mountPath": "/d"}]}}, volumes=[source])
+    with pytest.raises((VolumeError, ContainerConfigError)) if is_swapped else contextlib.nullcontext():
+        assert (await start(volumes(tmp_path, path, mounter=mounts), owner)).samefile(path)
+        assert path.is_file() == (path_type == "FileOrCreate")
+    assert not (data / "created").exists()
+
+
 @pytest.mark.parametrize(
     ("target", "is_allowed"),
     [
@@ -127,9 +198,9 @@ def test_a_workers_link_may_lead_only_to_its_own_directories(tmp_path: Path, tar
         (tmp_path / link).symlink_to(destination)
     for name, worker in (("w", "w"), ("w2", "w"), ("other-worker", "v")):
         worker_directories.record(tmp_path, str(tmp_path / name), worker)
-    worker_directories.check(tmp_path, f"{tmp_path}/alias/v2")
+    worker_directories.resolve(tmp_path, f"{tmp_path}/alias/v2")
     with contextlib.nullcontext() if is_allowed else pytest.raises(PermissionError, match="w/www"):
-        worker_directories.check(tmp_path, f"/{tmp_path}//alias/www/file")
+        worker_directories.resolve(tmp_path, f"/{tmp_path}//alias/www/file")
 
 
 async def test_mount_options_add_to_those_of_the_disk_and_leave_it_alone(tmp_path: Path, data: Path) -> None:

@@ -470,7 +470,7 @@ def test_a_workload_does_not_follow_a_link_out_of_its_directory(
     assert ("a symbolic link leads it" in site.restore(code=3 if leads_out else 0)) == leads_out
     assert (places(site)[0], (photos / "www").readlink()) == ("w" if leads_out else "a", target)
     with pytest.raises(PermissionError) if leads_out else nullcontext():
-        worker_directories.check(site.new.kubelet_root, f"{photos}/www")
+        worker_directories.resolve(site.new.kubelet_root, f"{photos}/www")
 
 
 class Killed(BaseException):

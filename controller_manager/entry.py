@@ -12,12 +12,14 @@ from apimachinery import Obj
 RBAC = "rbac.authorization.k8s.io"
 ROLES = f"/apis/{RBAC}/v1/clusterroles"
 _ROLE_PREFIX = "system:controller:"
-#: Account in kube-system -> (verb, group, resources).
+#: Account in kube-system -> (verb, group, resources). ACCOUNT:SUFFIX makes a ClusterRole of its own, which an
+#: earlier version does not reset when one of its nodes starts during an upgrade.
 EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
     # These three read live objects from the apiserver before they write.
-    "certificate-controller": (("get", "", "nodes"), ("list", "storage.skiff.dev", "backupmanifests")),
+    "certificate-controller": (("get", "", "nodes"),),
     "node-controller": (("get", "coordination.k8s.io", "leases"),),
     "resourcequota-controller": (("get", "", "resourcequotas"),),
+    "certificate-controller:backups": (("list", "storage.skiff.dev", "backupmanifests"),),
     "load-balancer-controller": (("create", "", "events"), ("patch", "", "services/status nodes/status events")),
     # These three may also write in one namespace; see `skiff/node/addons/objects.yaml`.
     "acme-controller": (("create", "", "events"), ("patch", "", "events")),
@@ -92,7 +94,7 @@ def extra_rbac_objects(cluster_roles: Iterable[Obj], labels: dict[str, str]) -> 
         ]
         if role_rules := [*rules.get(_ROLE_PREFIX + account, ()), *extra_rules]:
             name = f"skiff:controller:{account}"
-            subject = {"kind": "ServiceAccount", "name": account, "namespace": "kube-system"}
+            subject = {"kind": "ServiceAccount", "name": account.partition(":")[0], "namespace": "kube-system"}
             common = {"apiVersion": f"{RBAC}/v1", "metadata": {"name": name, "labels": labels}}
             binding = {"roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": name}, "subjects": [subject]}
             yield ROLES, {"kind": "ClusterRole", **common, "rules": role_rules}

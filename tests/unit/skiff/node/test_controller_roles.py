@@ -46,3 +46,15 @@ def test_update_implies_patch() -> None:
 def test_additional_controller_permissions() -> None:
     assert {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]} in rules_of("certificate-controller", UPSTREAM)
     assert rules_of("load-balancer-controller", UPSTREAM)[0]["verbs"] == ["create"]
+
+
+def test_joins_are_approved_after_an_earlier_version_has_reset_its_roles() -> None:
+    objects = [body for _, body in extra_rbac_objects(UPSTREAM, {})]
+    bound = {
+        body["roleRef"]["name"]
+        for body in objects
+        if body["kind"] == "ClusterRoleBinding" and body["subjects"][0]["name"] == "certificate-controller"
+    }
+    bound.remove("skiff:controller:certificate-controller")
+    rules = [rule for body in objects if body["metadata"]["name"] in bound for rule in body.get("rules", ())]
+    assert {"apiGroups": ["storage.skiff.dev"], "resources": ["backupmanifests"], "verbs": ["list"]} in rules

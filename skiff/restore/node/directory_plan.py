@@ -17,7 +17,7 @@ from skiff.backup import exclusions
 from skiff.backup.host_paths import Directory
 from skiff.repository import manifests
 from skiff.restore.node.outcome import Action, Row
-from skiff.restore.node.volume_plan import OLDER_FLAG, Facts, Step
+from skiff.restore.node.volume_plan import OLDER_FLAG, Facts, Step, describe_removed
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,8 +60,7 @@ def plan(facts: Facts, targets: Mapping[str, Target], is_new_host: bool = False)
         step = Step(row=Row(label=entry.label, node=entry.node, action=Action.RESTORE))
         rival = next((other for other in taken if _overlap(other, entry.hostPath)), None)
         if entry.node in facts.removed_nodes and entry.label not in facts.options.skip_volumes:
-            flag = shell_command("--lost-node", entry.node)
-            steps.append(step.missing(f"node {entry.node} had been removed; repeat this with {flag}"))
+            steps.append(step.missing(describe_removed(entry.node, _advice_without_node(facts, entry))))
         elif not facts.restores(entry.node):
             steps.append(step.with_action(Action.LEAVE))
         elif entry.label in facts.options.skip_volumes:
@@ -73,6 +72,13 @@ def plan(facts: Facts, targets: Mapping[str, Target], is_new_host: bool = False)
             taken.append(entry.hostPath)
             steps.append(_plan_directory(facts, step, entry, targets.get(entry.name, Target()), is_new_host))
     return tuple(steps)
+
+
+def _advice_without_node(facts: Facts, entry: ManifestVolume) -> str:
+    if _last_with_files(facts, entry)[1].snapshot:
+        return f"repeat this with {shell_command('--lost-node', entry.node)}"
+    flag = shell_command("--skip-volume", entry.label)
+    return f"take it out of its backup schedule, since no backup here has it; {flag} leaves it out of a restore"
 
 
 def _overlap(one: HostPath, other: HostPath) -> bool:

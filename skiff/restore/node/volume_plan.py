@@ -203,8 +203,13 @@ def _leave(facts: Facts, step: Step, recorded: Volume | None) -> Step:
         choice = volume_records.how_to_choose(step.row.label)
         return step.missing(f"it moved to node {step.row.node} during the backup; once that node is back, {choice}")
     if recorded and step.row.node in facts.removed_nodes and recorded.is_bound:
-        return step.missing(f"node {step.row.node} had been removed; {_restore_later(facts, step.row.label)}")
+        return step.missing(describe_removed(step.row.node, _restore_later(facts, step.row.label)))
     return step.with_action(Action.LEAVE)
+
+
+def describe_removed(node: str, advice: str) -> str:
+    """The revocation of a removed node outlasts its next join, and the present datastore is often unreadable."""
+    return f"node {node} had been removed; if it has joined again with its data, only restart it; otherwise, {advice}"
 
 
 def _keep(step: Step, local: LocalCopies, recorded: Volume | None, advice: str = _OVERWRITE_ADVICE) -> Step:

@@ -472,6 +472,8 @@ class Scenario:
             self.violations.append(f"skiff has unmounted the administrator's disks at {', '.join(lost)}")
         if tuple(command) == ("backup", "create", *REPOSITORY) and result.code == 3 and len(self._nodes) > 1:
             result = Result(0, result.stdout, result.stderr)  # another node may be down
+        if tuple(command[:2]) == ("restore", "cluster") and result.code == 3 and _lacks_only_removed_nodes(result):
+            result = Result(0, result.stdout, result.stderr)  # they join again, with their volumes
         if result.code == 0:
             self._durations[key] = seconds
             if command[0] == "up" and node.has_restored_keys:
@@ -544,3 +546,10 @@ class Scenario:
         elif command[0] not in named and not re.search(r"(try|run it) again", error):
             raise ViolationError(f"`skiff {command[0]}` failed and names no way out that keeps the data: {error}")
         return command
+
+
+def _lacks_only_removed_nodes(restore: Result) -> bool:
+    """Returns whether a restore has no other problem than the data of nodes that were removed after its backup."""
+    labels = re.findall(r"^(\S+) .* if it has joined again with its data", restore.stdout, re.MULTILINE)
+    named = re.search(r"incomplete:\s+see the table for (.*)$", restore.stderr)
+    return named is not None and set(named[1].split(", ")) <= set(labels)

@@ -398,10 +398,17 @@ def test_data_are_not_left_on_a_node_that_was_removed_after_the_backup(site: Los
     (site.new.pki / revocation.FILE).write_bytes(msgspec.json.encode([Revocation("user", "system:node:w", 5)]))
     output = site.restore("--node=a --keep-volumes", 3)
     for label in ("far/db", f"w:{photos}"):
-        assert row(output, label).startswith("w missing - - node w had been removed")
+        assert row(output, label).startswith("w missing - - node w had been removed; if it has joined again with its")
     assert row(output, "db/main") == "b on its node - - -"
     site.restore("--all-nodes-lost --keep-volumes")
     assert site.usable() == SAVED
+
+
+def test_a_directory_of_a_long_gone_node_gets_advice_that_helps(site: LostCluster, photos: Path) -> None:
+    site.schedule["spec"]["hostPaths"].append({"node": "gone", "path": "/srv/old"})
+    site.back_up()
+    assert "--skip-volume gone:/srv/old" in row(site.restore("--node=a", 3), "gone:/srv/old")
+    site.restore("--node=a --keep-volumes --skip-volume gone:/srv/old")
 
 
 def back_up_by_another_schedule(site: LostCluster, *directories: Path) -> None:

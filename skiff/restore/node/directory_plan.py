@@ -16,6 +16,7 @@ from contracts.storage_operations import HostPath
 from skiff.backup import exclusions
 from skiff.backup.host_paths import Directory
 from skiff.repository import manifests
+from skiff.repository.retention import PREDECESSOR_SECONDS
 from skiff.restore.node.outcome import Action, Row
 from skiff.restore.node.volume_plan import OLDER_FLAG, Facts, Step, describe_removed
 
@@ -104,7 +105,8 @@ def _plan_directory(facts: Facts, step: Step, entry: ManifestVolume, target: Tar
     flags = [f"--to={destination}"] if destination else []
     command, problem = _command(facts, entry, backup, *flags), ""
     if whole is not backup:
-        problem = f"is much smaller than in an older backup, which `{_command(facts, entry, whole, *flags)}` restores"
+        older = f"the backup of {timestamps.format(whole.time)}"
+        problem = f"is much smaller than in {older}, which `{_command(facts, entry, whole, *flags)}` restores"
     if target.obstacle:
         return step.missing(f"{target.obstacle}; before its pods start, fix that and run `{command}`")
     if target.has_files:  # such as those of a fresh checkout
@@ -137,8 +139,11 @@ def _plan_directory(facts: Facts, step: Step, entry: ManifestVolume, target: Tar
 def _keep(facts: Facts, step: Step, entry: ManifestVolume, target: Target) -> Step:
     """Unless the owner keeps the volumes too, the directory has newer files than all that is restored."""
     if target.has_shrunk:
-        command = _command(facts, entry, last_whole(facts, entry)[0])
-        problem = f"is much smaller than its backup; if its pods have started it anew, stop them and run `{command}`"
+        whole, _ = last_whole(facts, entry)
+        problem = (
+            f"is much smaller than its backup of {timestamps.format(whole.time)}; "
+            f"if its pods have started it anew, stop them and run `{_command(facts, entry, whole)}`"
+        )
         return step.with_action(Action.KEEP, problem=problem)
     if facts.replaces_datastore and facts.may_overwrite and entry.snapshot and not entry.empty:
         command = _command(facts, entry, facts.manifest)
@@ -171,12 +176,17 @@ def _last_with_files(facts: Facts, entry: ManifestVolume) -> tuple[Manifest, Man
 
 
 def last_whole(facts: Facts, entry: ManifestVolume) -> tuple[Manifest, ManifestVolume]:
-    """Returns a directory's last backup from before it was emptied or has shrunk, unless the owner has named one."""
+    """Returns a directory's last backup from before it was emptied or has shrunk, unless the owner has named one.
+
+    If it has been small for PREDECESSOR_SECONDS, the owner has cleaned it up.
+    """
     backup, entry = _last_with_files(facts, entry)
     if not facts.options.backup_id:
         for earlier, earlier_entry in _earlier_copies(facts, entry.name):
             if manifests.has_shrunk(earlier_entry, entry):
                 return earlier, earlier_entry
+            if backup.time - earlier.time >= PREDECESSOR_SECONDS:
+                break
     return backup, entry
 
 

@@ -37,7 +37,7 @@ from skiff.repository.records import Record
 from skiff.repository.restic import Restic
 from skiff.restore import node_phases
 from skiff.restore.files import directory_exchange, host_path_restore
-from skiff.restore.node import isolation
+from skiff.restore.node import directory_plan, isolation
 from skiff.restore.node.local_volumes import LocalVolumes
 from tests.unit.skiff.backup.fakes import shop_pod
 from tests.unit.skiff.restore.node.lost_cluster import LostCluster, make_keys, row
@@ -446,6 +446,19 @@ def test_the_backup_from_before_a_directory_shrank_is_named(site: LostCluster, p
     cells = row(site.restore(code=3), f"w:{photos}")
     assert cells.startswith(f"w restored {site.backups[-1].id} ")
     assert f"--backup={site.backups[-2].id} --to=a`" in cells
+
+
+def test_a_directory_that_has_long_been_small_is_no_problem(
+    site: LostCluster, photos: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    photos.mkdir()
+    for size in (1 << 20, 1, 1):
+        (photos / "db").write_bytes(os.urandom(size))
+        site.back_up()
+    shutil.rmtree(photos)
+    assert "much smaller than in the backup of 20" in site.restore("--all-nodes-lost --dry-run", 3)
+    monkeypatch.setattr(directory_plan, "PREDECESSOR_SECONDS", site.backups[-1].time - site.backups[-2].time)
+    assert "much smaller" not in site.restore()
 
 
 def test_the_stored_schedule_follows_a_restored_directory(site: LostCluster, photos: Path) -> None:

@@ -268,9 +268,10 @@ def _restore_group(request: RestoreRequest, plan: NodePlan, steps: Sequence[Step
 
     restic = node_survey.open_restic(request, backup, steps[0].row.node)
     layout.run.mkdir(mode=0o711, parents=True, exist_ok=True)
+    config = plan.datastore.config if plan.datastore else None
     inner_first = sorted(wanted, key=lambda each: each.target.real, reverse=True)
     try:
-        host_path_restore.restore(layout, restic, inner_first, request.report, record)
+        host_path_restore.restore(layout, restic, inner_first, request.report, record, config)
     except (CommandError, OSError, KeyboardInterrupt) as error:
         if file_move_journal.pending(layout):
             raise

@@ -28,7 +28,7 @@ from skiff.backup import coverage, host_paths
 from skiff.backup.capture.scan import BLOCK_BYTES, walk
 from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import Layout
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import mounts
 from skiff.operations import file_move_journal, inventory
 from skiff.operations.file_move_journal import DirectoryExchange, FileMoveJournal
@@ -124,10 +124,11 @@ def restore(
     requests: Sequence[Request],
     report: Callable[[str], None],
     check_wanted: Callable[[], None] = lambda: None,
+    node: ClusterSettings | None = None,
 ) -> None:
     """Downloads all directories before it changes any, and undoes a failed exchange. Needs the node's backup lock.
 
-    `check_wanted` may raise an error after the downloads.
+    `check_wanted` may raise an error after the downloads. `node` has the settings if the present ones will be replaced.
     """
     if (journal := file_move_journal.pending(layout)) and journal.directories:
         complete_interrupted(layout, journal, report)
@@ -144,7 +145,7 @@ def restore(
         exchanges = [_plan_exchange(request, *paths) for request, paths in zip(requests, opened, strict=True)]
         for request, exchange, (target, _) in zip(requests, exchanges, opened, strict=True):
             if request.is_untrusted:
-                worker_directories.record(layout.kubelet_root, exchange.target, request.source_node)
+                worker_directories.record(_kubelet_root(layout, node), exchange.target, request.source_node)
             if entries(target):
                 report(f"the files that {exchange.target} had move to {exchange.work}/{FILES}, until you remove them")
         check_again = partial(_check_unused, layout, directories)  # the download may have taken hours
@@ -269,6 +270,13 @@ def _check_links_exist(targets: Sequence[HostPath]) -> None:
         is_linked = outer.contains(inner.path) and not outer.contains(inner.real)
         if is_linked and os.path.realpath(inner.path) != inner.real:
             raise CommandError(f"{inner} was behind a symbolic link in {outer}; restore that directory alone first")
+
+
+def _kubelet_root(layout: Layout, node: ClusterSettings | None) -> Path:
+    """Earlier versions accepted another directory in --extra-config."""
+    node = node or settings.load(layout.settings)
+    custom = node.extra_config.get("kubelet.root-dir") if node else None
+    return Path(custom) if custom else layout.kubelet_root
 
 
 def _check_unused(layout: Layout, directories: Sequence[host_paths.Directory]) -> None:

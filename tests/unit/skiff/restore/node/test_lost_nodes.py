@@ -493,6 +493,16 @@ def test_a_workload_does_not_follow_a_link_out_of_its_directory(
         worker_directories.resolve(site.new.kubelet_root, f"{photos}/www")
 
 
+def test_a_kubelet_with_another_root_directory_knows_a_workers_directories(
+    site: LostCluster, photos: Path, tmp_path: Path
+) -> None:
+    site.restore("--node=a")
+    flags = {"kubelet.root-dir": str(tmp_path / "custom")}
+    settings.save(site.new.settings, replace(settings.require(site.new), extra_config=flags))
+    site.restore("--all-nodes-lost --keep-volumes")
+    assert worker_directories.resolve(tmp_path / "custom", f"{photos}/1")
+
+
 class Killed(BaseException):
     pass
 

@@ -62,6 +62,7 @@ def test_a_node_works_under_enforcing_selinux(package: Path, release: Path) -> N
         worker = Guest(lan.host("worker", 20, lan.directory / "worker"), spec)
         lan.hosts.append(worker)
         lan.add(worker)
+        worker.sh("rm /etc/fstab /etc/tmpfiles.d/test.conf")  # the policy denies the share, which stops the boot
         worker.sh("restorecon -R -x /; sed -i s/^SELINUX=.*/SELINUX=enforcing/ /etc/selinux/config", timeout=900)
         worker.reboot()
         assert worker.sh("getenforce") == "Enforcing\n"

@@ -19,11 +19,6 @@ log = logging.getLogger(__name__)
 #: The last CPython in which `SSL_CTX *` is known to be the first field of `PySSLContext` (Modules/_ssl.c).
 NEWEST_PYTHON = (3, 15)
 
-_VerifyCallback = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
-
-#: Accepts whatever OpenSSL would check. Kept in a global, since contexts may call it as long as they exist.
-_accept_all = _VerifyCallback(lambda store_context, argument: 1)
-
 
 def accept_any_client_certificate(context: ssl.SSLContext, ca_files: Sequence[Path]) -> None:
     """Makes `context` accept every certificate; the client must still prove that it has the key.
@@ -37,14 +32,17 @@ def accept_any_client_certificate(context: ssl.SSLContext, ca_files: Sequence[Pa
         openssl = ctypes.CDLL(_ssl.__file__)
         setter = openssl.SSL_CTX_set_cert_verify_callback
         native = _native_context(openssl, context)
+        # The callback must return 1, and this C function does. For one in Python, libffi would have to generate code.
+        # On a host with SELinux, it does that in a temporary file, which a component's sandbox does not allow.
+        accept_all = ctypes.pythonapi.Py_IsInitialized
     except (AttributeError, OSError, NotImplementedError) as error:
         log.warning(
             "client certificates from unknown CAs will fail the TLS handshake instead of getting 401: %s", error
         )
         return
-    setter.argtypes = (ctypes.c_void_p, _VerifyCallback, ctypes.c_void_p)
+    setter.argtypes = (ctypes.c_void_p, ctypes.c_void_p, ctypes.c_void_p)
     setter.restype = None
-    setter(native, _accept_all, None)
+    setter(native, accept_all, None)
     openssl.SSL_load_client_CA_file.restype = ctypes.c_void_p
     names = ctypes.c_void_p(openssl.SSL_load_client_CA_file(bytes(ca_files[0])))
     for file in ca_files[1:] if names else ():

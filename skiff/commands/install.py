@@ -9,8 +9,9 @@ from component_base.clock import SystemClock
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.lifecycle import startup
 from skiff.node import workflow
+from skiff.node.config import settings
 from skiff.node.config.settings import Layout
-from skiff.node.host import preflight, systemd
+from skiff.node.host import preflight, selinux, systemd
 from skiff.node.supervisor import launch, unit_membership
 
 
@@ -34,6 +35,8 @@ def install(state_dir: Path) -> None:
             unit_membership.ensure(layout, click.echo)
     except OSError as error:
         fail(f"{error.filename} cannot be written: {error.strerror}")
+    if denials := selinux.describe_denials_at_boot(settings.require(layout), layout):
+        fail(f"the unit is installed, but {denials}; {selinux.HINT}")
     click.echo(f"{systemd.UNIT_DIRECTORY / systemd.UNIT} starts this node at boot.")
     if not systemd.is_booted():
         click.echo("systemd is not running; the unit takes effect at the next boot with systemd.")

@@ -19,6 +19,8 @@ sysctl kernel.apparmor_restrict_unprivileged_unconfined=1
 modprobe zram && device=$(zramctl --find --size 512M) && mkswap "$device" && swapon "$device"
 echo '192.0.2.77 printer.example.com' >>/etc/hosts
 """
+#: As in docs/distributions.md.
+_SELINUX_DROP_IN = "[Service]\nSELinuxContext=unconfined_u:unconfined_r:unconfined_t:s0-s0:c0.c1023\n"
 
 
 def test_a_node_works_under_apparmor(package: Path, release: Path) -> None:
@@ -68,8 +70,13 @@ def test_a_node_works_under_enforcing_selinux(package: Path, release: Path) -> N
         assert worker.sh("getenforce") == "Enforcing\n"
 
         scenario.form_cluster(server, worker)
+        rejected = skiff(worker, "install", check=False)
+        assert rejected.returncode == 1
+        assert "SELinux denies its files to /usr/bin/containerd and /usr/sbin/haproxy" in rejected.stderr
+        assert "SELinux denies its files" in skiff(worker, "doctor", "--timeout=300s", check=False).stdout
+        worker.write("/etc/systemd/system/skiff.service.d/override.conf", _SELINUX_DROP_IN)
         skiff(worker, "install")
-        worker.sh("systemctl stop skiff && systemctl start skiff", timeout=600)  # it then has a service's context
+        worker.sh("systemctl stop skiff && systemctl start skiff", timeout=100)  # only now does it get that context
         assert doctor(worker)["SELinux"]["message"] == "enforcing, but pods are not confined by it"
         try:
             scenario.check_networking(server, worker, client)

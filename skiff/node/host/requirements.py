@@ -10,21 +10,19 @@ from pathlib import Path
 
 from component_base import host_programs
 from component_base.host_programs import MODULE_PREFIX, REQUIREMENTS, Feature, Requirement
-from component_base.processes import read_text_or_empty
 from contracts import addons
 from cri_shim.entry import apparmor_profile, has_user_namespaces, runc_features
 from skiff.errors import CommandError
 from skiff.node.config import containerd_drop_ins
 from skiff.node.config.rootless import is_rootless
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import kernel_probes, program_selection, runc_advisories
+from skiff.node.host import kernel_probes, program_selection, runc_advisories, selinux
 from skiff.node.host.preflight import Finding
 from skiff.node.host.program_choice import Choice, Source, describe
 from skiff.node.host.program_probes import ProbeResult, State
 from skiff.node.host.program_selection import Selector
 
 SUBJECT = "programs"
-SELINUX_ENFORCE = Path("/sys/fs/selinux/enforce")
 _REASON = "HostRequirementUnmet"
 #: Their own commands check these.
 _NOT_OF_A_NODE = (Feature.BUILDS, Feature.ROOTLESS, Feature.APPARMOR)
@@ -211,7 +209,7 @@ def _inspect_confinement(runc: str) -> Iterator[Finding]:
     """Checks what separates containers from the host."""
     if runc:
         yield _warning("runc version", *runc_advisories.inspect(runc), runc_advisories.UPGRADE_HINT)
-    if read_text_or_empty(SELINUX_ENFORCE) == "1":
+    if selinux.is_enforcing():
         hint = "seccomp, capabilities and namespaces still apply; run only trusted images as root"
         yield _warning("SELinux", False, "enforcing, but pods are not confined by it", hint)
     if is_rootless():

@@ -13,7 +13,7 @@ from component_base.processes import child_pids, start_ticks
 from kube_proxy.entry import http_proxy_pid
 from skiff.errors import CommandError
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import systemd, transient_unit
+from skiff.node.host import selinux, systemd, transient_unit
 from skiff.node.host.preflight import Finding
 from skiff.node.supervisor import launch, status
 from skiff.node.workflow import Reporter
@@ -59,7 +59,9 @@ async def repair(layout: Layout, clock: Clock, report: Reporter) -> None:
 
 
 def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
-    """Yields a warning if daemons of this node are outside of its service, or if that starts another version."""
+    """Yields a warning if daemons of this node are outside of its service, or if a boot would not run it as it is."""
+    if denials := selinux.describe_denials_at_boot(node, layout):
+        yield Finding(SUBJECT, False, denials, selinux.HINT, fatal=False, reason="HostRequirementUnmet")
     supervisor = launch.supervisor_pid(layout)
     if not systemd.manages(supervisor):
         return

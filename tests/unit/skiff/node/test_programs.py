@@ -26,6 +26,7 @@ from skiff.node.host import (
     program_probes,
     program_selection,
     requirements,
+    selinux,
 )
 from skiff.node.host.preflight import Finding
 from skiff.node.host.program_choice import Source
@@ -305,7 +306,7 @@ def test_a_node_needs_only_what_it_uses(host: FakeHost) -> None:
 
 
 def test_doctor_says_that_selinux_does_not_confine_pods(host: FakeHost, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(requirements, "SELINUX_ENFORCE", host.root / "enforce")
+    monkeypatch.setattr(selinux, "FILESYSTEM", host.root)
     (host.root / "enforce").write_text("1")
     [finding] = [finding for finding in requirements.inspect_all(NODE, host.layout) if finding.subject == "SELinux"]
     assert (finding.status, finding.detail) == ("warning", "enforcing, but pods are not confined by it")

@@ -298,7 +298,7 @@ triggers:
   - files: {code: two}
 
 no-cache:
-  reported: {before: [1, 39], messages: [removes mount targets], paths: [/tmp]}
+  reported: {before: [1, 39], messages: [removes mount targets, lacks security fixes], paths: [/tmp]}
   steps:
   - files:
       Dockerfile: |

@@ -380,7 +380,8 @@ class Rewriter:
                 self._unsupported.append((instruction.line, f"a mount at {target}, after which the image is empty"))
             removed.append(target if f"/{rest}" == target else f"/{rest} in place of {target}")
         effect = f"removes mount targets from the image, and leaves their parents: {', '.join(removed)}"
-        self._warn(instruction, f"{effect}. If the image needs one of these, mount elsewhere")
+        risk = "This version also lacks security fixes for mounts, so build only with images that you trust"
+        self._warn(instruction, f"{effect}. If the image needs one of these, mount elsewhere. {risk}")
 
     def _report_leftover_parents(self, stage: _Stage, instruction: Instruction, targets: list[str]) -> None:
         """Warns of the targets' parents, except the working directory and its parents, which exist anyway."""

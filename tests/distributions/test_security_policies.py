@@ -73,7 +73,10 @@ def test_a_node_works_under_enforcing_selinux(package: Path, release: Path) -> N
         rejected = skiff(worker, "install", check=False)
         assert rejected.returncode == 1
         assert "SELinux denies its files to /usr/bin/containerd and /usr/sbin/haproxy" in rejected.stderr
-        assert "SELinux denies its files" in skiff(worker, "doctor", "--timeout=300s", check=False).stdout
+        findings = skiff(worker, "doctor", "--timeout=300s", check=False).stdout
+        assert "SELinux denies its files" in findings
+        assert "no executable memory" in findings
+        worker.sh("setsebool allow_execmem on")
         worker.write("/etc/systemd/system/skiff.service.d/override.conf", _SELINUX_DROP_IN)
         skiff(worker, "install")
         worker.sh("systemctl stop skiff && systemctl start skiff", timeout=100)  # only now does it get that context

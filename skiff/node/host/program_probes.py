@@ -28,6 +28,8 @@ MAX_ERROR_LENGTH = 200
 #: Programs report a failed system call only by its strerror(3), which LC_ALL=C keeps in English.
 _DENIALS = tuple(map(os.strerror, (errno.EACCES, errno.EPERM)))
 _SHORTAGES = tuple(map(os.strerror, (errno.ENOMEM, errno.EAGAIN, errno.ENOSPC, errno.EMFILE, errno.ENFILE)))
+#: HAProxy gives no errno for this.
+_JIT_FAILURE = "jit compilation failed"
 _VERSION_FLAGS = {
     "containerd-shim-runc-v2": "-v",
     "haproxy": "-v",
@@ -93,6 +95,8 @@ def run(command: Sequence[str], on_failure: State, stdin: str = "", variables: M
     if result.returncode < 0:
         raise ProbeError(State.BROKEN, f"it crashed: {signal.strsignal(-result.returncode)}")
     output = result.stdout + result.stderr
+    if result.returncode and _JIT_FAILURE in output:
+        raise ProbeError(State.DENIED, "it gets no executable memory for its regular expressions (SELinux's execmem)")
     if result.returncode:
         raise ProbeError(_classify(output, on_failure), _first_error(output) or f"exit code {result.returncode}")
     return str(output)

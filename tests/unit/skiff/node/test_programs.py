@@ -104,7 +104,14 @@ def test_only_a_missing_or_old_program_is_replaced(
     assert (choice.result.state, choice.source) == (state, source)
 
 
-@pytest.mark.parametrize(("failure", "source"), [("echo 'unknown keyword lua-load'; exit 1", "v1"), (DENIED, "host")])
+@pytest.mark.parametrize(
+    ("failure", "source"),
+    [
+        ("echo 'unknown keyword lua-load'; exit 1", "v1"),
+        (DENIED, "host"),
+        ("echo \"regex '^/' jit compilation failed.\"; exit 1", "host"),
+    ],
+)
 def test_haproxy_is_judged_by_our_configuration(failure: str, source: str, host: FakeHost) -> None:
     host.put("v1", "haproxy", "echo HAProxy version 2.6.12")
     host.put("host", "haproxy", f'[ "$1" = -v ] && echo HAProxy version 3.2.1 && exit; {failure}')

@@ -49,7 +49,7 @@ def test_a_node_works_under_apparmor(package: Path, release: Path) -> None:
 
         # One denial of our own shows that the journal would have the others.
         worker.sh("touch /root/probe.conf; ! wg setconf none /root/probe.conf")
-        journal = "journalctl --boot --no-pager | grep 'apparmor=.DENIED' || true"
+        journal = "journalctl --boot --no-pager | grep 'apparmor=.[D]ENIED' || true"  # sudo logs this command, too
         eventually(lambda: "/root/probe.conf" in worker.sh(journal), "the denial in the journal", pause=1)
         assert [line for line in worker.sh(journal).splitlines() if "/root/probe.conf" not in line] == []
         scenario.check_removal(worker)

@@ -399,9 +399,6 @@ def test_a_damaged_volume_and_its_pods_others_overwrite_nothing(
     expected = describe(node.store.directory)
     flip_bit(node.largest("data/*/*"))
     node.skiff("restore", "volumes", "--overwrite-volumes", code=3)
-    copies = node.store.copies
-    for prepared in (copies / "pvc-b", copies):  # for the state of a restored copy, which must not have been written
-        prepared.rmdir()
     assert describe(node.store.directory) == expected
 
 

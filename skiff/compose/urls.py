@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 
 from apimachinery import Obj
@@ -13,6 +13,7 @@ from component_base.suggested_commands import shell_command
 from kubeclient.rest import RestClient
 from skiff.compose.documents import SERVICE_LABEL, Document
 from skiff.compose.target import Target, node_addresses
+from skiff.rootless.port_probe import accepts_connections
 
 WAIT_SECONDS = 30.0
 POLL_SECONDS = 0.3
@@ -84,7 +85,7 @@ async def find(client: RestClient, target: Target, documents: Sequence[Document]
     async def resolve(endpoint: Endpoint) -> None:
         async for _ in poll(SystemClock(), POLL_SECONDS):
             endpoint.address = await _address(client, target, endpoint, nodes)
-            if endpoint.address and (endpoint.protocol != "tcp" or await _accepts_connections(*endpoint.address)):
+            if endpoint.address and (endpoint.protocol != "tcp" or await accepts_connections(*endpoint.address)):
                 endpoint.is_listening = endpoint.protocol == "tcp"
                 return
 
@@ -119,15 +120,3 @@ async def _address(client: RestClient, target: Target, endpoint: Endpoint, nodes
         if published.target_ip in backends and (published.requested, published.protocol) == (number, endpoint.protocol):
             return "127.0.0.1", published.host_port
     return None
-
-
-async def _accepts_connections(host: str, port: int) -> bool:
-    try:
-        reader, writer = await asyncio.open_connection(host, port)
-        # A port forwarder accepts every connection, and closes it if the container does not.
-        with closing(writer), suppress(TimeoutError):
-            async with asyncio.timeout(1.5):
-                return bool(await reader.read(1))
-    except OSError:
-        return False
-    return True

@@ -23,8 +23,11 @@ from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.rootless import checkpoints, lifecycle
 from skiff.rootless.directory import NodeDirectory
+from skiff.rootless.port_probe import accepts_connections
 
 PUBLISH_SECONDS = 30.0
+#: For how long kube-proxy may lag behind a pod that has become ready.
+ROUTING_SECONDS = 10.0
 #: Limits for the logs in a failed test's report.
 REPORTED_PODS = 10
 LOG_LIMITS = {"tailLines": "30", "limitBytes": "16384"}
@@ -74,14 +77,22 @@ class FixtureApi(ObjectClient):
             await self.refresh_discovery()
 
     async def service_url(self, name: str, namespace: str) -> str:
-        """Waits until a Service is published, and returns its first URL."""
+        """Waits until a Service is published and leads to a server, and returns its first URL."""
+        port = await self._host_port(name, namespace)
+        with suppress(TimeoutError):  # a test may want the URL of a Service without ready pods
+            async with asyncio.timeout(ROUTING_SECONDS):
+                while not await accepts_connections("127.0.0.1", port):
+                    await self._poll_delay()
+        return f"http://127.0.0.1:{port}"
+
+    async def _host_port(self, name: str, namespace: str) -> int:
         with suppress(TimeoutError):
             async with asyncio.timeout(PUBLISH_SECONDS):
                 while True:
                     service = await self.get(f"service/{name}", namespace)
                     for port in self._node.read().ports:
                         if service and (port.target_ip, port.protocol) == (service["spec"].get("clusterIP"), "tcp"):
-                            return f"http://127.0.0.1:{port.host_port}"
+                            return port.host_port
                     await self._poll_delay()
         raise InvalidRequestError(f"there is no NodePort or LoadBalancer Service {namespace}/{name} with a TCP port")
 

@@ -441,6 +441,7 @@ class Cluster:
     def service_url(self, name: str, namespace: str = "") -> str:
         """Returns `http://127.0.0.1:PORT` for the first TCP port of a NodePort or LoadBalancer Service.
 
+        Waits up to ten seconds until that port leads to a pod, since kube-proxy learns of a ready pod a moment later.
         Needs real containers. Ingresses are served by `service_url("ingress", "skiff-ingress")`.
         """
         raise ClusterError(_NEEDS_CONTAINERS)

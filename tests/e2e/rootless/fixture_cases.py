@@ -77,7 +77,7 @@ def test_each_test_starts_clean(cluster: Cluster, tmp_path: Path, attempt: int) 
     cluster.build_image("operator:test", tmp_path)
     cluster.apply(SERVER)
     cluster.wait("pod/web-0", "Ready", TIMEOUT)
-    curl = ["curl", "-sf", "--retry", "5", "--retry-all-errors", cluster.service_url("web")]
+    curl = ["curl", "-sf", cluster.service_url("web")]
     assert subprocess.check_output(curl) == b"start\n"
     cluster.patch("node/node-1", {"metadata": {"labels": {"changed": "yes"}}, "spec": {"unschedulable": True}})
     cluster.delete("storageclass/standard")

@@ -186,6 +186,9 @@ class Rewriter:
             title = f"buildah {versions.format_version(self._buildah)} cannot build this:"
             raise ValueError("\n".join([title, *problems, versions.HOW_TO_UPGRADE]))
         lines += [line for stage in self._stages.values() for line in stage.lines]
+        for line in lines:  # a base image chooses parts of them, and must not add an instruction that nobody checked
+            if len(parse(line)) != 1:
+                raise ValueError(f"buildah would read {line!r} as several instructions; check the base image")
         settings: Obj = {
             "Env": [f"{name}={value}" for name, value in last.environment.items()],
             "OnBuild": list(last.triggers) or None,
@@ -440,9 +443,13 @@ class Rewriter:
         for trigger in parse("\n".join(triggers)):
             if trigger.keyword not in _TRIGGER_KEYWORDS:
                 raise ValueError(f"line {line}: the base image has ONBUILD {trigger.keyword!r}, which is not allowed")
-            if trigger.keyword == "RUN" and (trigger.flags or trigger.here_documents):
-                feature = "a base image whose ONBUILD RUN has a mount, another flag or a here-document"
-                self._require(versions.TRIGGER_MOUNTS, replace(trigger, line=line), feature, "use another base image")
+            if trigger.keyword == "RUN" and trigger.flags:
+                feature = "a base image whose ONBUILD RUN has a mount or another flag"
+            elif trigger.here_documents:
+                feature = "a base image whose ONBUILD has a here-document"
+            else:
+                continue
+            self._require(versions.TRIGGER_MOUNTS, replace(trigger, line=line), feature, "use another base image")
 
     def _require(self, version: versions.Version, instruction: Instruction, feature: str, alternative: str) -> None:
         if self._buildah < version:

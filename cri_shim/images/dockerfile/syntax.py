@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 _DIRECTIVES = re.compile(r"(?:#\s*(?:syntax|escape|check)\s*=.*\n)*", re.IGNORECASE)
 _HERE_DOCUMENT = re.compile(r"\d*<<(-?)([^<]+)")
+_WITHOUT_JSON_FORM = ("ARG", "ENV", "LABEL")
 _NAME = re.compile(r"\d+|\w+")
 _MODIFIER = re.compile(r":?[-+?]|##?|%%?|//?|\}")
 
@@ -31,9 +32,10 @@ class Instruction:
 
     def words(self) -> list[str]:
         """Returns the arguments, which may be a JSON array, with their quotes and variables."""
-        with contextlib.suppress(ValueError):
-            if isinstance(array := json.loads(self.arguments), list):
-                return [str(word) for word in array]
+        if self.keyword not in _WITHOUT_JSON_FORM:
+            with contextlib.suppress(ValueError):
+                if isinstance(array := json.loads(self.arguments), list):
+                    return [str(word) for word in array]
         return _split(self.arguments, self.escape)
 
     def expand(self, word: str, variables: Mapping[str, str]) -> str:

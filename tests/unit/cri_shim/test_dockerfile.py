@@ -16,6 +16,7 @@ from cri_shim.images.dockerfile.ignore_rules import IgnoreRules
 from cri_shim.images.dockerfile.inputs import BuildInputs
 from cri_shim.images.dockerfile.options import BuildOptions
 from cri_shim.images.dockerfile.rewrite import BaseImage, Rewriter
+from cri_shim.images.dockerfile.syntax import Instruction, parse
 
 
 def requested_images(directory: Path, text: str, *flags: str) -> set[str]:
@@ -75,6 +76,22 @@ def test_a_mount_in_a_base_images_trigger_needs_a_recent_buildah() -> None:
     assert "--mount" in rewritten_on({"OnBuild": [trigger]}, version=(1, 39))
     assert "RUN true" in rewritten_on({"OnBuild": ["RUN true"]})
     assert "--mount" in rewritten_on({}, f"ONBUILD {trigger}\nFROM 0"), "the Dockerfile's own trigger"
+
+
+def test_a_here_document_in_a_base_images_trigger_needs_a_recent_buildah() -> None:
+    with pytest.raises(ValueError, match=r"a base image whose ONBUILD has a here-document needs buildah 1\.39"):
+        rewritten_on({"OnBuild": ["COPY <<END /note\ntext\nEND"]}, version=(1, 37))
+
+
+def test_an_argument_has_no_json_form_with_line_breaks() -> None:
+    (instruction,) = parse(r'ARG ["one\ntwo"]')
+    assert instruction.words() == [instruction.arguments]
+
+
+def test_no_line_for_buildah_holds_two_instructions(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Instruction, "words", lambda _: ["one\ntwo=3"])
+    with pytest.raises(ValueError, match="as several instructions"):
+        rewritten_on({"OnBuild": ["ARG one=3"]})
 
 
 @pytest.mark.parametrize("trigger", ["FROM scratch", "MAINTAINER me", "ONBUILD RUN true", "UNKNOWN"])

@@ -35,7 +35,12 @@ def install(state_dir: Path) -> None:
             unit_membership.ensure(layout, click.echo)
     except OSError as error:
         fail(f"{error.filename} cannot be written: {error.strerror}")
-    if denials := selinux.describe_denials_at_boot(settings.require(layout), layout):
+    try:
+        denials = selinux.describe_denials_at_boot(settings.require(layout), layout)
+    except selinux.QueryError as error:
+        click.echo(f"warning: the unit is installed, but {error}; {selinux.QUERY_HINT}", err=True)
+        return
+    if denials:
         fail(f"the unit is installed, but {denials}; {selinux.HINT}")
     click.echo(f"{systemd.UNIT_DIRECTORY / systemd.UNIT} starts this node at boot.")
     if not systemd.is_booted():

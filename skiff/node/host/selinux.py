@@ -16,8 +16,13 @@ from skiff.node.host import executables, systemd
 
 FILESYSTEM = Path("/sys/fs/selinux")
 HINT = 'allow that in your policy, or give the service another context; see "SELinux" in docs/distributions.md'
+QUERY_HINT = "reboot while you can still reach this host, and run `skiff status`"
 #: A flag in the response to a query for access: this domain's denials are only logged.
 _PERMISSIVE = 1
+
+
+class QueryError(Exception):
+    """The policy gave no answer, so it is unknown what it allows."""
 
 
 def is_enforcing() -> bool:
@@ -25,9 +30,9 @@ def is_enforcing() -> bool:
 
 
 def describe_denials_at_boot(node: ClusterSettings, layout: Layout) -> str:
-    """Returns which programs could not read the node's files if its unit started them.
+    """Returns which programs could not read the node's files if its unit started them, or "" if all could.
 
-    The result is "" if all could, and also if the policy cannot be queried.
+    Raises QueryError if the policy cannot be asked.
     """
     if not (is_enforcing() and node.pods and systemd.is_booted() and systemd.is_installed(layout)):
         return ""
@@ -36,8 +41,8 @@ def describe_denials_at_boot(node: ClusterSettings, layout: Layout) -> str:
     try:
         service = _service_context()
         denied = [path for path in paths if path and not _may_read(_context_after_exec(service, path), layout.settings)]
-    except (OSError, CommandError):
-        return ""
+    except (OSError, CommandError) as error:
+        raise QueryError(f"SELinux could not be asked whether {systemd.UNIT} can start this node: {error}") from error
     if not denied:
         return ""
     return f"when {systemd.UNIT} starts this node, SELinux denies its files to {' and '.join(denied)}"

@@ -58,10 +58,18 @@ async def repair(layout: Layout, clock: Clock, report: Reporter) -> None:
         ensure(layout, report)  # an earlier version's supervisor does not move itself
 
 
+def _check_selinux(node: ClusterSettings, layout: Layout) -> Iterator[Finding]:
+    try:
+        detail, hint = selinux.describe_denials_at_boot(node, layout), selinux.HINT
+    except selinux.QueryError as error:
+        detail, hint = str(error), selinux.QUERY_HINT
+    if detail:
+        yield Finding(SUBJECT, False, detail, hint, fatal=False, reason="HostRequirementUnmet")
+
+
 def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
     """Yields a warning if daemons of this node are outside of its service, or if a boot would not run it as it is."""
-    if denials := selinux.describe_denials_at_boot(node, layout):
-        yield Finding(SUBJECT, False, denials, selinux.HINT, fatal=False, reason="HostRequirementUnmet")
+    yield from _check_selinux(node, layout)
     supervisor = launch.supervisor_pid(layout)
     if not systemd.manages(supervisor):
         return

@@ -35,6 +35,7 @@ from skiff.node.host import (
     node_ip,
     storage_checks,
 )
+from skiff.node.supervisor import launch
 from skiff.node.workflow import Phase, Reporter
 from skiff.operations import file_move_journal, inventory
 from skiff.operations.file_move_journal import IMPORT_STAGING, FileMoveJournal
@@ -126,6 +127,7 @@ def activate(layout: Layout, accept_missing_data: bool, report: Reporter) -> Non
             msgspec.json.decode(layout.import_report.read_bytes(), type=ImportReport).source
         )
     activation.check_pod_cidr(node)
+    launch.require_this_version(layout)
     # This start also writes the bootstrap objects, which imported webhooks would deny until their pods run.
     node = node_ip.select(node, "")
     startup.start_node(msgspec.structs.replace(node, server=node.url(node.ports.apiserver)), layout, report)

@@ -95,4 +95,5 @@ def _change(state_dir: Path, changes: dict[str, bool]) -> None:
             call_api(layout, lambda client: addon_changes.publish(client, node, layout, report))
             settings.save(layout.settings, msgspec.structs.replace(node, addon_changes={}))
         else:
+            launch.require_this_version(layout)
             startup.start_node(node, layout, report)

@@ -300,6 +300,7 @@ def set_directory(directory: Path, state_dir: Path, yes: bool) -> None:
     report = ProgressPrinter(SystemClock()).report
     directory = Path(os.path.abspath(directory))
     settings.require(layout)
+    launch.require_this_version(layout)
     was_running = launch.supervisor_pid(layout) != 0
     if (
         was_running

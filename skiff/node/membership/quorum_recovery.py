@@ -30,6 +30,8 @@ async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock,
     launch.require_this_version(layout)
     storage_checks.check(layout)
     await _check_peers_unreachable(node, layout)
+    if not launch.supervisor_pid(layout):
+        launch.switch_unit(layout, report)  # this version is about to write to the datastore
     single_member = msgspec.structs.replace(node, store_peers={}, store_members=())
     settings.save(layout.settings, single_member)
     etcd = next(process for process in component_processes.processes(single_member, layout) if process.name == "etcd")

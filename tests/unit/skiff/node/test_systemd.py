@@ -16,7 +16,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from click.testing import CliRunner
 
-from skiff.commands import backup_schedule
+from skiff.commands import addons, backup_schedule, volumes
 from skiff.errors import CommandError
 from skiff.lifecycle import revision_sync, startup, teardown
 from skiff.lifecycle.upgrade import NodeUpgrade
@@ -24,7 +24,7 @@ from skiff.node import workflow
 from skiff.node.config import settings
 from skiff.node.config.cluster_values import ClusterValues, Revision
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import reboot, systemd
+from skiff.node.host import preflight, reboot, storage_checks, systemd
 from skiff.node.membership import etcd_exposure, node_versions, quorum_recovery
 from skiff.node.supervisor import launch, status, unit_membership
 from tests.support.quick_clock import QuickClock
@@ -128,6 +128,18 @@ def test_a_stopped_node_starts_with_the_version_of_the_command(
     assert f"instead of {EARLIER_PYTHON}, whose `skiff install` undoes this" in report.call_args.args[0]
 
 
+async def test_the_unit_starts_the_version_that_has_reset_the_quorum_of_a_stopped_node(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(storage_checks, "check", Mock())
+    monkeypatch.setattr(launch, "replace_supervisor", AsyncMock())
+    monkeypatch.setattr(quorum_recovery, "_check_peers_unreachable", AsyncMock())
+    monkeypatch.setattr(quorum_recovery, "_await_leader", AsyncMock())
+    node = ClusterSettings(node_name="a", node_ip="192.0.2.1", pods=False)
+    await quorum_recovery.force_new_cluster(node, earlier_node, QuickClock(), print)
+    assert systemd.unit_python() == Path(sys.executable)
+
+
 async def test_the_unit_keeps_its_version_until_the_new_components_run(earlier_node: Layout) -> None:
     await launch.replace_supervisor(earlier_node, QuickClock())
     assert systemd.unit_python() == Path(EARLIER_PYTHON)
@@ -177,7 +189,10 @@ def run_supervisor_of(python: str, layout: Layout, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(launch, "replace_supervisor", Mock(side_effect=AssertionError("it switches the version")))
 
 
-@pytest.mark.parametrize("command", ["backup schedule files", "token create", "node reset-quorum", "config sync"])
+@pytest.mark.parametrize(
+    "command",
+    ["backup schedule files", "token create", "node reset-quorum", "config sync", "addons", "volumes set-directory"],
+)
 def test_a_command_that_is_no_upgrade_does_not_replace_another_version(
     earlier_node: Layout, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
@@ -185,12 +200,19 @@ def test_a_command_that_is_no_upgrade_does_not_replace_another_version(
     settings.save(layout.settings, node)
     run_supervisor_of(EARLIER_PYTHON, layout, monkeypatch)
     monkeypatch.setattr(backup_schedule, "require_control_plane", lambda _: (layout, node))
+    monkeypatch.setattr(addons, "require_control_plane", lambda _: (layout, node))
+    monkeypatch.setattr(preflight, "require_root", Mock())
+    monkeypatch.setattr(startup, "start_node", Mock(side_effect=AssertionError("it switches the version")))
+    monkeypatch.setattr(volumes, "_relocate", Mock(side_effect=AssertionError("it stops the node")))
+    move = [str(layout.state / "disk"), f"--state-dir={layout.state}", "--yes"]
     revision = Revision(number=1, values=ClusterValues(history=600))
     commands: dict[str, Callable[[], object]] = {
         "backup schedule files": lambda: CliRunner().invoke(backup_schedule.files, "--keep 99", catch_exceptions=False),
         "token create": lambda: asyncio.run(etcd_exposure.expose(layout, QuickClock(), print)),
         "node reset-quorum": lambda: asyncio.run(quorum_recovery.force_new_cluster(node, layout, QuickClock(), print)),
         "config sync": lambda: revision_sync._catch_up(node, revision, layout, print),
+        "addons": lambda: CliRunner().invoke(addons.disable, "dns", catch_exceptions=False),
+        "volumes set-directory": lambda: CliRunner().invoke(volumes.set_directory, move, catch_exceptions=False),
     }
     with pytest.raises(CommandError, match="runs another version"):
         commands[command]()

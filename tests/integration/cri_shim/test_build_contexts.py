@@ -117,9 +117,10 @@ async def test_a_base_from_a_registry_is_refreshed_only_by_pull(shim: Node, cont
     base = f"{registry.address}/team/base:1"
     lines = f"FROM {base} AS pulled", BASE, "RUN --mount=from=pulled,target=/m cp /m/note /"
     await registry.push(small_image("first"), "team/base", "1")
-    first = await build(shim, context, *lines, options=("--tls-verify=false",))
+    await build(shim, context, *lines, options=("--tls-verify=false",))
     await registry.push(small_image("second"), "team/base", "1")
-    assert await build(shim, context, *lines) == first
+    # The image's ID may change, since buildah 1.43 repeats the step with the mount.
+    await build(shim, context, *lines, "RUN grep first /note", options=("--tls-verify=false",))
     await build(shim, context, *lines, "RUN grep second /note", options=("--tls-verify=false", "--pull"))
 
 

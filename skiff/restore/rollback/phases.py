@@ -129,6 +129,12 @@ class RollbackProcedure:
 
     async def stop(self, reason: str) -> str:
         progress = self._progress
+        if progress.has_started and await self._quota.find() is None:
+            # Without the quota, a repetition would not finish this rollback, but begin another.
+            advice = "Check the application; the same command would restore the data once more"
+            if progress.saved:
+                advice += f", and `{command_for(self._flags, progress.saved)}` undoes the rollback"
+            return f"the objects and data are back, but the rollback's result is unknown: {reason}\n{advice}"
         if progress.may_have_changed:
             state = "is unfinished"
             if not progress.has_started and pod_quota.stops_pods(await self._quota.find()):

@@ -62,8 +62,9 @@ def interrupt_and_continue(site: Site, is_last: Callable[[int, str], object], is
         assert now.pop("Job/migrate")["suspend"]
         assert (now, site.data) == (old, {"data": "schema 1"})
         assert sorted(site.started()) == site.running() == ["db:1", "import:0", "web:1"]
-        [_, saved] = site.backups
-        assert (saved.id in output, saved.volumes[0].snapshot) == (True, "schema 2")
+        # It saves the state again if the kill came before the first copy was verified.
+        assert [saved.volumes[0].snapshot for saved in site.backups[1:]] in (["schema 2"], ["schema 2"] * 2)
+        assert site.backups[-1].id in output
         for name in ("deployment/web", "statefulset/db"):  # or Helm's next apply would conflict
             assert "skiff" not in [entry["manager"] for entry in site.get(name)["metadata"]["managedFields"]]
     return True

@@ -175,6 +175,9 @@ def end_after_kill(site: Site, kind: Kind, in_command: bool) -> None:
         operation = site.take_over()
     if operation.status.phase == Phase.SUCCEEDED:
         assert sorted(site.transferred) == sorted(set(site.transferred))
+    elif "result is unknown" in operation.status.message:
+        assert (in_command, operation.status.step) == (True, "Check")
+        site.cluster.delete(OPERATION)
     else:
         assert in_command or not operation.status.step, operation.status
         check_safe(site, kind)
@@ -203,6 +206,21 @@ def test_a_kill_in_each_step(
     limit_to_command(monkeypatch, in_command)
     kill_in(site, KINDS[name], step)
     end_after_kill(site, KINDS[name], in_command)
+
+
+def test_a_rollback_that_only_lacks_its_result_is_not_to_be_repeated(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def is_last(_number: int, request: str) -> bool:
+        return request.startswith("DELETE") and ROLLBACK_QUOTA in request
+
+    limit_to_command(monkeypatch, True)
+    ROLLBACK.prepare(site)
+    assert site.kill_after(is_last, lambda: ROLLBACK.start(site))
+    message = site.take_over().status.message
+    assert ("objects and data are back" in message, "Run the command again" in message) == (True, False)
+    assert findings(site)
+    assert (site.data, site.running()) == (OLD, list(ROLLBACK.images))
 
 
 @pytest.mark.long

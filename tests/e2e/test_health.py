@@ -250,7 +250,9 @@ class TestControlPlane:
 
 def test_full_datastore_and_disk() -> None:
     with hosts("small") as (host,):
-        host.skiff("up", "--no-pods", "--no-kubeconfig", "--extra-config=etcd.quota-backend-bytes=8000000")
+        # A compaction would clear the alarm until the next large write.
+        flags = "etcd.quota-backend-bytes=8000000", "apiserver.etcd-compaction-interval=0s"
+        host.skiff("up", "--no-pods", "--no-kubeconfig", *(f"--extra-config={flag}" for flag in flags))
         data = {"a": secrets.token_hex(450_000)}
         item = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "large-"}, "data": data}
         with pytest.raises(CommandFailedError):

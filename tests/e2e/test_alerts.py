@@ -39,6 +39,7 @@ FAULTS = {
     "datastore backups on node n1": "is missing",
     "certificates on node n1": "front-proxy-client expires in 5 days",
     "manifests on node n1": "broken.yaml",
+    "control-plane manifests": "n2 lacks broken.yaml",
     "volumes on node n2": "default/photos",
     "version skew": "0123456789ab",
     "node n3": "deployment/far",
@@ -151,7 +152,10 @@ def inject_faults(site: AlertingCluster, directory: Path, repairs: ExitStack) ->
     manifest = first.directory / "manifests" / "broken.yaml"
     manifest.parent.mkdir(exist_ok=True)
     manifest.write_text(f"apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\ndata: {{a: {CANARY}}}\n")
-    repairs.callback(manifest.write_text, manifest.read_text().replace("\ndata", "\nstringData"))
+    repaired = manifest.read_text().replace("\ndata", "\nstringData")
+    for node in site.nodes:
+        (node.directory / "manifests").mkdir(exist_ok=True)
+        repairs.callback((node.directory / "manifests" / manifest.name).write_text, repaired)
     key = f"{node_versions.PREFIX}n2"
     version = json.loads(site.kubectl("get cm -n kube-system skiff-settings -o json"))["data"][key]
     patch = "patch cm -n kube-system skiff-settings --patch-file=/dev/stdin"
@@ -187,7 +191,7 @@ def test_prometheus_rules(tmp_path: Path) -> None:
     subprocess.run(["promtool", "test", "rules", tests], check=True)
 
 
-def test_ten_faults_are_sent_once_and_resolve(site: AlertingCluster, tmp_path: Path, subtests: pytest.Subtests) -> None:
+def test_faults_are_sent_once_and_resolve(site: AlertingCluster, tmp_path: Path, subtests: pytest.Subtests) -> None:
     first = site.nodes[0]
     with ExitStack() as repairs:
         inject_faults(site, tmp_path, repairs)

@@ -69,7 +69,7 @@ def round_trip(
     site.delete_namespace()
     assert "warning" not in site.restore()
     assert state(site) == before
-    assert not re.search("warning|created", site.restore())
+    assert not re.search("warning|created", site.restore("--keep-volumes"))
 
     original = site.objects()
     output = site.restore("--as=copy")

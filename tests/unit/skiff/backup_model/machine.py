@@ -74,6 +74,8 @@ class BackupMachine(RuleBasedStateMachine):
         self.noticed: dict[str, set[str]] = defaultdict(set)
         self.last_step = -DAY
         self.has_forgeries = self.has_losses = False
+        #: The replicas that the datastore did not know for a while, after its restore.
+        self.forgotten_replicas: set[str] = set()
 
     def teardown(self) -> None:
         self.cleanup.close()
@@ -313,7 +315,9 @@ class BackupMachine(RuleBasedStateMachine):
         cluster, backup = self.cluster, self.whole_backups()[~pick % len(self.whole_backups())]
         _, objects = commands.open_backup(cluster, self.open(), RestoreOptions(backup_id=backup.id))
         carried = {path: body for path, body in cluster.client.objects.items() if path.startswith(SCHEDULES)}
+        known = self.recorded_replicas()
         cluster.client.objects = objects | carried
+        self.forgotten_replicas |= known - self.recorded_replicas()
         assert {volume.name: claim for claim, volume in cluster.bound().items()} == backup.claims
         for name in sorted(cluster.data.keys() - backup.claims.keys()):
             cluster.delete(name)
@@ -373,11 +377,14 @@ class BackupMachine(RuleBasedStateMachine):
         is_rejected = chosen.volume == volume and self.cluster.history.is_rejected(chosen)
         assert not is_rejected, f"chose a rejected copy: {chosen}, after {self.cluster.history.origins.get(volume)}"
 
+    def recorded_replicas(self) -> set[str]:
+        return {replica.name for volume in self.cluster.bound().values() if (replica := recorded_replica([volume]))}
+
     def check_refusal(self, error: CommandError, eligible: Sequence[Copy]) -> None:
         # Until there is a manifest, nothing tells a forgery from the backup of an earlier version.
         is_unproven = self.has_forgeries and not any(copy.kind == "backup" and not copy.is_lost for copy in eligible)
-        # A replica that a restored datastore does not know has only its date.
-        recorded = {replica.name for volume in self.cluster.bound().values() if (replica := recorded_replica([volume]))}
+        # A replica that a restored datastore does not know, or did not know during a backup, has only its date.
+        recorded = self.recorded_replicas() - self.forgotten_replicas
         is_undated = self.last_step > 0 and any(c.kind == "replica" and c.name not in recorded for c in eligible)
         # A restored datastore can name a removed backup, and the record of its removal can be in one that was lost.
         vanished = set(re.findall(r"backup (\w+) of \S+ \([^)]*it has vanished", str(error)))

@@ -49,6 +49,16 @@ HISTORIES = {
     "the API lacks an interrupted backup": [REPLICATE, methodcaller("back_up", "nas", True, {}, "before the API")],
     "an unknown replica": [REPLICATE, BACK_UP, REPLICATE, RESTORE_DATASTORE],
     "an unknown replica seems old": [REPLICATE, BACK_UP, SLOW_CLOCK, REPLICATE, RESTORE_DATASTORE],
+    "a replica is unknown only while a backup is made": [
+        BACK_UP,
+        REPLICATE,
+        BACK_UP,
+        methodcaller("restore_datastore", pick=1),
+        LOSE_NODE,
+        SLOW_CLOCK,
+        BACK_UP,
+        methodcaller("restore_datastore", pick=1),
+    ],
     "an unknown replica seems new": [
         REPLICATE,
         BACK_UP,

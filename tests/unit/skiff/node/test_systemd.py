@@ -16,6 +16,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from click.testing import CliRunner
 
+from skiff.cluster_import import activation, import_phases
 from skiff.commands import addons, backup_schedule, volumes
 from skiff.errors import CommandError
 from skiff.lifecycle import revision_sync, startup, teardown
@@ -217,6 +218,19 @@ def test_a_command_that_is_no_upgrade_does_not_replace_another_version(
     with pytest.raises(CommandError, match="runs another version"):
         commands[command]()
     assert settings.require(layout) == node
+
+
+def test_the_activation_of_an_import_does_not_replace_another_version(
+    earlier_node: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = ClusterSettings(node_name="a", node_ip="192.0.2.1", import_pending=True)
+    settings.save(earlier_node.settings, node)
+    run_supervisor_of(EARLIER_PYTHON, earlier_node, monkeypatch)
+    monkeypatch.setattr(activation, "check_pod_cidr", Mock())
+    monkeypatch.setattr(startup, "start_node", Mock(side_effect=AssertionError("it switches the version")))
+    with pytest.raises(CommandError, match="runs another version"):
+        import_phases.activate(earlier_node, True, print)
+    assert settings.require(earlier_node) == node
 
 
 @pytest.mark.parametrize("python", [sys.executable, "/removed/bin/python"])

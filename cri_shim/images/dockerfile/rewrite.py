@@ -443,13 +443,13 @@ class Rewriter:
         for trigger in parse("\n".join(triggers)):
             if trigger.keyword not in _TRIGGER_KEYWORDS:
                 raise ValueError(f"line {line}: the base image has ONBUILD {trigger.keyword!r}, which is not allowed")
+            # Its lines are not checked as instructions, so they are safe only if buildah ends it where `parse` does.
+            if trigger.here_documents:
+                problem = "the base image has an ONBUILD with a here-document, which skiff cannot check"
+                raise ValueError(f"line {line}: {problem}; put that text into a file of the base image, or use another")
             if trigger.keyword == "RUN" and trigger.flags:
                 feature = "a base image whose ONBUILD RUN has a mount or another flag"
-            elif trigger.here_documents:
-                feature = "a base image whose ONBUILD has a here-document"
-            else:
-                continue
-            self._require(versions.TRIGGER_MOUNTS, replace(trigger, line=line), feature, "use another base image")
+                self._require(versions.TRIGGER_MOUNTS, replace(trigger, line=line), feature, "use another base image")
 
     def _require(self, version: versions.Version, instruction: Instruction, feature: str, alternative: str) -> None:
         if self._buildah < version:

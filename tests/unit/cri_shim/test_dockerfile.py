@@ -78,9 +78,12 @@ def test_a_mount_in_a_base_images_trigger_needs_a_recent_buildah() -> None:
     assert "--mount" in rewritten_on({}, f"ONBUILD {trigger}\nFROM 0"), "the Dockerfile's own trigger"
 
 
-def test_a_here_document_in_a_base_images_trigger_needs_a_recent_buildah() -> None:
-    with pytest.raises(ValueError, match=r"a base image whose ONBUILD has a here-document needs buildah 1\.39"):
-        rewritten_on({"OnBuild": ["COPY <<END /note\ntext\nEND"]}, version=(1, 37))
+@pytest.mark.parametrize("version", [(1, 37), (1, 43)])
+def test_a_base_images_trigger_has_no_here_document(version: tuple[int, int]) -> None:
+    trigger = "RUN cat <<END\ntext\nEND"
+    with pytest.raises(ValueError, match="line 1: the base image has an ONBUILD with a here-document"):
+        rewritten_on({"OnBuild": [trigger]}, version=version)
+    assert trigger in rewritten_on({}, f"ONBUILD {trigger}\nFROM 0", version), "the Dockerfile's own trigger"
 
 
 def test_an_argument_has_no_json_form_with_line_breaks() -> None:

@@ -2,9 +2,9 @@
 
 import asyncio
 import os
+import re
 import threading
 from collections.abc import Callable
-from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -27,27 +27,81 @@ def node(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPat
     return FakeNode(tmp_path_factory.mktemp("node"), monkeypatch)
 
 
-@pytest.mark.parametrize("is_used", [False, True])
-def test_a_directory_is_not_replaced_under_a_pod_that_has_started_meanwhile(
-    node: FakeNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_used: bool
-) -> None:
-    def download(_layout: object, _restic: object, request: host_path_restore.Request, work: Path) -> None:
+class TwoDirectories:
+    """The directories `first` and `second`, whose `file` says "new", and a backup in which it says "saved"."""
+
+    def __init__(self, node: FakeNode, parent: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._node = node
+        self._parent = parent
+        self._paths = [parent / "first", parent / "second"]
+        self.downloads = 0
+        self.during_download: Callable[[], None] = lambda: None
+        self.reports: list[str] = []
+        for path in self._paths:
+            path.mkdir()
+            (path / "file").write_text("new")
+        monkeypatch.setattr(host_path_restore, "_extract", self._download)
+        for module in (host_path_restore, directory_exchange):
+            monkeypatch.setattr(module, "sync_filesystem", lambda _: None)
+        monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of a pod"])
+
+    def _download(self, _layout: object, _restic: object, request: host_path_restore.Request, work: Path) -> None:
         (work / "download" / request.name).mkdir(parents=True)
         (work / "download" / request.name / "file").write_text("saved")
-        pod = shop_pod("host")
-        pod["spec"]["volumes"] = [{"name": "host", "hostPath": {"path": str(app if is_used else tmp_path / "other")}}]
-        node.pods = [pod]
+        self.downloads += 1
+        self.during_download()
 
-    (app := tmp_path / "app").mkdir()
-    (app / "file").write_text("new")
-    monkeypatch.setattr(host_path_restore, "_extract", download)
-    for module in (host_path_restore, directory_exchange):
-        monkeypatch.setattr(module, "sync_filesystem", lambda _: None)
-    monkeypatch.setattr(mounts, "component_mounts", lambda _: ["of a pod"])
-    request = host_path_restore.Request("host-1", VolumeBackup(), HostPath(node="a", path=str(app)))
-    with pytest.raises(CommandError, match="pod shop/app uses") if is_used else nullcontext():
-        host_path_restore.restore(node.layout, node.restic, [request], print)
-    assert (app / "file").read_text() == ("new" if is_used else "saved")
+    def start_pod(self, *names: str) -> None:
+        """Starts the pod shop/app, which mounts these siblings of the directories, after a pod without volumes."""
+        idle = shop_pod()
+        idle["metadata"]["name"] = "idle"
+        pod = shop_pod(*names)
+        pod["spec"]["volumes"] = [{"name": name, "hostPath": {"path": str(self._parent / name)}} for name in names]
+        self._node.pods = [idle, pod]
+
+    def restore(self) -> None:
+        requests = [
+            host_path_restore.Request(f"host-{path.name}", VolumeBackup(), HostPath(node="a", path=str(path)))
+            for path in self._paths
+        ]
+        host_path_restore.restore(self._node.layout, self._node.restic, requests, self.reports.append)
+
+    def contents(self) -> list[str]:
+        return [(path / "file").read_text() for path in self._paths]
+
+
+@pytest.fixture
+def directories(node: FakeNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> TwoDirectories:
+    return TwoDirectories(node, tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize("used", ["first", "second", "link"])
+def test_no_directory_is_replaced_if_a_pod_has_begun_to_use_one_meanwhile(
+    directories: TwoDirectories, tmp_path: Path, used: str
+) -> None:
+    (tmp_path / "link").symlink_to("second")
+    directories.during_download = lambda: directories.start_pod("other", used)
+    with pytest.raises(CommandError, match="pod shop/app uses"):
+        directories.restore()
+    assert directories.contents() == ["new", "new"]
+
+
+def test_a_directory_in_use_is_rejected_before_the_download(directories: TwoDirectories) -> None:
+    directories.start_pod("second")
+    with pytest.raises(CommandError, match="pod shop/app uses"):
+        directories.restore()
+    assert directories.downloads == 0
+
+
+def test_a_pod_that_uses_another_directory_does_not_prevent_a_restore(
+    directories: TwoDirectories, tmp_path: Path
+) -> None:
+    directories.during_download = lambda: directories.start_pod("other")
+    directories.restore()
+    assert directories.contents() == ["saved", "saved"]
+    assert directories.reports[-2:] == [f"a:{tmp_path}/first is restored", f"a:{tmp_path}/second is restored"]
+    places = re.findall(r"had move to (\S+), until you remove them", "\n".join(directories.reports))
+    assert [Path(place, "file").read_text() for place in places] == ["new", "new"]
 
 
 @pytest.mark.parametrize(
@@ -73,6 +127,29 @@ def test_an_extraction_does_not_replace_what_was_created_meanwhile(
     with pytest.raises(CommandError, match="exist"):
         file_extraction.to_path(files, "path", SavedFile("path", kind, mode=0o700), target, overwrite)
     assert ([target.lstat().st_ino], os.listdir(tmp_path)) == (inodes, ["target"])
+
+
+@pytest.mark.parametrize(
+    ("target", "kind", "message"),
+    [("missing/file", "file", "does not exist"), (".", "file", "an existing directory"), ("file", "dir", "exists;")],
+)
+def test_an_extraction_rejects_its_target_before_the_download(
+    tmp_path: Path, target: str, kind: str, message: str
+) -> None:
+    (tmp_path / "file").write_text("new")
+    files = Mock()
+    with pytest.raises(CommandError, match=message):
+        file_extraction.to_path(files, "path", SavedFile("path", kind), tmp_path / target, overwrite=True)
+    assert not files.mock_calls
+
+
+def test_an_extraction_may_overwrite_a_regular_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (target := tmp_path / "target").write_text("new")
+    monkeypatch.setattr(file_extraction, "sync_filesystem", lambda _: None)
+    monkeypatch.setattr(file_extraction, "DiskReserve", Mock())
+    entry = SavedFile("path", "file", uid=os.getuid(), gid=os.getgid(), mode=0o640, mtime="2001-09-09T01:46:40Z")
+    file_extraction.to_path(Mock(read_file=lambda *_: [b"saved"]), "path", entry, target, overwrite=True)
+    assert (target.read_text(), target.stat().st_mode & 0o777, target.stat().st_mtime) == ("saved", 0o640, 1e9)
 
 
 def test_a_rollback_rejects_the_backup_of_another_cluster(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:

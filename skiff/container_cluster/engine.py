@@ -53,7 +53,8 @@ class Engine:
             raise EngineError(f"{title} cannot run: {error.strerror}") from error
         if result.returncode:
             output = result.stdout if arguments[0] == "exec" else ""
-            raise EngineError(f"{title} failed: {_last_lines((output or '') + result.stderr)}")
+            reason = _last_lines((output or "") + result.stderr) or f"exit code {result.returncode}"
+            raise EngineError(f"{title} failed: {reason}")
         return result.stdout or ""
 
     def inspect(self, kind: str, *names: str) -> list[dict[str, Any]]:

@@ -16,6 +16,8 @@ UNPRIVILEGED_OPTIONS = {
 }
 START_SECONDS = 600.0
 STOP_SECONDS = 60
+#: How long an engine may take to notice that a container has exited.
+EXIT_SECONDS = 5.0
 
 
 def allows_privileged(engine: Engine, image: str) -> bool:
@@ -38,9 +40,18 @@ def run_skiff(engine: Engine, container: str, *arguments: str, token: str = "") 
     try:
         return engine.run("exec", *command, *arguments, timeout=START_SECONDS, stdin=token)
     except EngineError as error:
-        if engine.inspect("container", container)[0]["State"]["Running"]:
-            raise EngineError(f"{container}: {error.message}") from error
-        raise EngineError(f"{container} has exited:\n  {engine.log_tail(container)}") from error
+        if _has_exited(engine, container):
+            raise EngineError(f"{container} has exited:\n  {engine.log_tail(container)}") from error
+        raise EngineError(f"{container}: {error.message}") from error
+
+
+def _has_exited(engine: Engine, container: str) -> bool:
+    """A container's exit kills the commands in it before `inspect` shows that it no longer runs."""
+    try:
+        engine.run("wait", container, timeout=EXIT_SECONDS)
+    except EngineError:
+        return False
+    return True
 
 
 def join(engine: Engine, first: str, containers: Sequence[str], report: Callable[[str], None]) -> None:

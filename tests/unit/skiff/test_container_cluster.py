@@ -168,3 +168,25 @@ def test_images_are_not_sent_to_a_node_that_poses_as_this_host(
     with pytest.raises(SystemExit), image_targets.Target(tmp_path, None, None, is_local=False).remote_nodes():
         pass
     assert "several nodes" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("wait", "message"),
+    [("echo 1", "node has exited:\n  no such flag"), ("exec sleep 60", "node: `.* exec` failed: exit code 137")],
+)
+def test_a_failed_command_shows_the_log_of_a_node_that_is_still_exiting(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wait: str, message: str
+) -> None:
+    program = tmp_path / "docker"
+    program.write_text(f"""#!/bin/sh
+        case $1 in
+          exec) exit 137 ;;
+          container) echo '[{{"State": {{"Running": true}}}}]' ;;
+          wait) {wait} ;;
+          logs) echo no such flag ;;
+        esac""")
+    program.chmod(0o755)
+    if "sleep" in wait:
+        monkeypatch.setattr(nodes, "EXIT_SECONDS", 0.1)
+    with pytest.raises(EngineError, match=message):
+        nodes.run_skiff(Engine(str(program)), "node", "token", "list")

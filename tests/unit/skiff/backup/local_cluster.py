@@ -122,12 +122,19 @@ class LocalCluster:
         monkeypatch.setattr(unpacking, "unpack", lambda *_: unpacked)
         monkeypatch.setattr(datastore, "save", self._save_datastore)
         monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
-        monkeypatch.setattr(inventory, "call_api", lambda _config, _layout, request: asyncio.run(request(self.api)))
+        monkeypatch.setattr(inventory, "call_api", self._call_api)
         monkeypatch.setattr(Cluster, "agent", lambda _, name, *__: self._agent(name))
         monkeypatch.setattr(repository_lease, "expiry_wait", lambda _: 0)
         monkeypatch.setattr(repository_lease, "skipped_seconds", lambda _: 0)
         for command in ("backup", "repository_options"):
             monkeypatch.setattr(f"skiff.commands.{command}.launch", Mock(supervisor_pid=lambda _: 1))
+
+    def _call_api(self, _config: object, _layout: Layout, request: Callable[[Any], Any]) -> object:
+        """Raises CommandError, as `inventory.call_api` does."""
+        try:
+            return asyncio.run(request(self.api))
+        except errors.StatusError as error:
+            raise CommandError(error.message) from error
 
     @property
     def pods(self) -> list[Obj]:

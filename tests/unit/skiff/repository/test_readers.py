@@ -164,6 +164,14 @@ def test_a_running_reader_does_not_become_stale(site: Site, monkeypatch: pytest.
     eventually(lambda: asyncio.run(readers.find_all(site.cluster.client))[0].is_active, "it is renewed")
 
 
+def test_a_failed_renewal_is_repeated(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    patch = AsyncMock(side_effect=StatusError(404, "NotFound", "the owner has deleted it"))
+    monkeypatch.setattr(readers, "RENEW_SECONDS", 0.01)
+    monkeypatch.setattr(site.api, "patch", patch)
+    site.open().access(site.first, "a")
+    eventually(lambda: patch.await_count > 1, "another renewal", 5)
+
+
 def test_the_reader_of_another_repository_delays_no_prune(site: Site) -> None:
     site.add_lease(readers.READER, 0, **{readers.BACKUP: "other", readers.REPOSITORY: "/offsite"})
     site.check_expires()

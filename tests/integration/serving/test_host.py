@@ -80,11 +80,15 @@ def client_context(directory: Path, name: str = "") -> ssl.SSLContext:
     return context
 
 
-async def nothing_left_of(kind: type, known: object = None) -> None:
-    """Waits until no object of this type is in memory except `known`."""
+def instances_of(kind: type) -> set[object]:
+    return {obj for obj in gc.get_objects() if type(obj) is kind}
+
+
+async def nothing_left_of(kind: type, known: set[object]) -> None:
+    """Waits until no object of this type is in memory except `known`, which includes those of earlier tests."""
     async with asyncio.timeout(10):
         while True:
-            if not any(isinstance(obj, kind) and obj is not known for obj in gc.get_objects()):
+            if instances_of(kind) <= known:
                 return
             await asyncio.sleep(0.01)
 
@@ -158,6 +162,7 @@ def test_clients_learn_which_authorities_are_accepted(root_ca: CertificateAuthor
 
 
 async def test_a_connection_is_handed_over_with_the_bytes_already_sent(server: HttpsServer, tmp_path: Path) -> None:
+    earlier = instances_of(asyncio.StreamWriter)
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=client_context(tmp_path))
     writer.write(b"POST /echo HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\nearly ")
     assert b"101 Switching" in await reader.readuntil(b"\r\n\r\n")
@@ -165,12 +170,12 @@ async def test_a_connection_is_handed_over_with_the_bytes_already_sent(server: H
     assert await reader.readexactly(10) == b"EARLY LATE"
     writer.close()
     await writer.wait_closed()
-    await nothing_left_of(asyncio.StreamWriter, writer)
+    await nothing_left_of(asyncio.StreamWriter, earlier | {writer})
 
 
 async def test_a_closed_connection_leaves_no_garbage(server: HttpsServer, tmp_path: Path) -> None:
     """Its buffers for TLS are large, and a server at rest does not look for garbage."""
-    gc.collect()
+    earlier = instances_of(Http1Protocol)
     gc.disable()
     try:
         for _ in range(3):
@@ -179,7 +184,7 @@ async def test_a_closed_connection_leaves_no_garbage(server: HttpsServer, tmp_pa
             await reader.readuntil(b"anonymous")
             writer.close()
             await writer.wait_closed()
-        await nothing_left_of(Http1Protocol)
+        await nothing_left_of(Http1Protocol, earlier)
     finally:
         gc.enable()
 

@@ -277,6 +277,7 @@ def test_clients_that_were_configured_at_import_fail_the_test_and_send_nothing(r
     assert "my_operator.py:" in failures["test_client[official]"]
 
 
+@pytest.mark.slow
 def test_client_that_is_imported_during_the_test(run_suite):
     failures, paths = run_suite(LATE_IMPORT)
     assert paths == []

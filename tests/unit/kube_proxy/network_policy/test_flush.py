@@ -90,6 +90,7 @@ def world(request: pytest.FixtureRequest) -> Iterator[World]:
         yield World(Site(stack, request.param == "IPv6"))
 
 
+@pytest.mark.slow
 def test_no_connection_passes_between_a_flush_and_the_new_rules(world: World) -> None:
     async def scenario(controller: NetworkPolicyController) -> None:
         for _ in range(2):
@@ -104,6 +105,7 @@ def test_no_connection_passes_between_a_flush_and_the_new_rules(world: World) ->
     world.run(scenario)
 
 
+@pytest.mark.slow
 def test_a_second_flush_during_the_repair_opens_nothing(world: World) -> None:
     async def scenario(controller: NetworkPolicyController) -> None:
         seen: list[set[int]] = []

@@ -28,7 +28,7 @@ from skiff.pki import certificates
 @pytest.fixture
 def layout(tmp_path: Path) -> Layout:
     created = Layout.of(tmp_path / "state")
-    settings.save(created.settings, ClusterSettings(node_name="a", node_ip="10.0.0.1"))
+    settings.save(created.settings, ClusterSettings(node_name="a", node_ip="10.0.0.1", etcd_exposed=False))
     (created.kubelet / "node-folders" / "pvc-1").mkdir(parents=True)
     return created
 

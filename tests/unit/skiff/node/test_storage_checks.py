@@ -204,7 +204,7 @@ def test_delete_keeps_volumes_that_another_host_uses(layout: Layout, tmp_path: P
     nas = tmp_path / "nas"
     rows, dump = touch(nas / "pvc-1/rows"), touch(nas / "pvc-1.tar.gz")
     (nas / storage_checks.VOLUMES_MARKER).write_text("host: other\n" if is_shared else "")
-    settings.save(layout.settings, ClusterSettings(node_name="a", volumes_dir=str(nas)))
+    settings.save(layout.settings, ClusterSettings(node_name="a", volumes_dir=str(nas), etcd_exposed=False))
     storage_checks.accept_current_storage(layout)
     assert any("1 volume" in line for line in deletion_summary(layout)) != is_shared
     teardown.DELETE[-1].run(teardown.TeardownContext(layout, print))

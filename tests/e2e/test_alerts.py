@@ -122,6 +122,8 @@ def sign_again(pki: Path, days: int) -> bytes:
 def inject_faults(site: AlertingCluster, directory: Path, repairs: ExitStack) -> None:
     first, _, third = site.nodes
     pki = first.directory / "pki"
+    # This restarts the supervisor, which renews due certificates within seconds. So it is first, and they are last.
+    first.skiff("backup", "schedule", "files", "--every=6h", str(directory / "backups"))
     site.deploy("crash", "n1", f"echo error: {CANARY} | tee /dev/termination-log; exit 3")
     repairs.callback(site.deploy, "crash", "n1", "sleep 1d")
     site.kubectl("create -f-", claim("photos"))
@@ -143,12 +145,8 @@ def inject_faults(site: AlertingCluster, directory: Path, repairs: ExitStack) ->
     set_ingress_certificate(-1)
     site.kubectl("create ingress shop --rule=shop.example/*=shop:80,tls=shop-tls")
     repairs.callback(set_ingress_certificate, 300)
-    first.skiff("backup", "schedule", "files", "--every=6h", str(directory / "backups"))
     eventually(lambda: list(directory.glob("backups/*.tar")), "a backup", 120)
     repairs.callback((directory / "backups").rename(directory / "moved").rename, directory / "backups")
-    certificate = pki / "front-proxy-client.crt"
-    repairs.callback(certificate.write_bytes, certificate.read_bytes())
-    certificate.write_bytes(sign_again(pki, 5))
     manifest = first.directory / "manifests" / "broken.yaml"
     manifest.parent.mkdir(exist_ok=True)
     manifest.write_text(f"apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\ndata: {{a: {CANARY}}}\n")
@@ -165,6 +163,9 @@ def inject_faults(site: AlertingCluster, directory: Path, repairs: ExitStack) ->
     repairs.callback(setattr, site.inbox, "is_flaky_down", False)
     site.kubectl("rollout status -n far deploy/far --timeout=120s")
     site.kubectl("wait job/report --for=condition=Failed --timeout=120s")
+    certificate = pki / "front-proxy-client.crt"
+    repairs.callback(certificate.write_bytes, certificate.read_bytes())
+    certificate.write_bytes(sign_again(pki, 5))
     third.skiff("alerts", "check")  # so the lost node is the one that writes the list
     third.lose_power()
     repairs.callback(third.skiff, "up")

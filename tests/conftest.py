@@ -9,6 +9,7 @@ from __future__ import annotations
 import fcntl
 import gc
 import os
+import socket
 import sys
 import tempfile
 from collections.abc import Generator, Iterator
@@ -41,7 +42,7 @@ os.environ["SKIFF_STATE_DIR"] = f"{'/proc' if os.access('/proc', os.W_OK) else _
 os.environ["PATH"] = os.pathsep.join((f"{sys.prefix}/kubectl", os.environ["PATH"], os.path.dirname(sys.executable)))
 os.environ["PATH"] += ":/usr/sbin:/sbin"  # on Debian, only root's has blkid
 
-if sys.platform == "linux":  # a cluster finds the process of its test with SO_PEERCRED
+if hasattr(socket, "SO_PEERCRED"):  # with it, a cluster finds the process of its test
     ForkServer.module = checked_cluster.__name__
 
 #: Skips that are allowed in CI: they depend on the host's kernel and runtime.

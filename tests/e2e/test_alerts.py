@@ -110,11 +110,12 @@ def site(running_site: AlertingCluster) -> AlertingCluster:
 
 
 def sign_again(pki: Path, days: int) -> bytes:
-    """Returns the front proxy's client certificate with another expiry."""
+    """Returns the front proxy's client certificate with another expiry, and valid for the Ingress's host too."""
     old = x509.load_pem_x509_certificate((pki / "front-proxy-client.crt").read_bytes())
     end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=days)
     start = end - datetime.timedelta(days=365)
     builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 1, start, end, list(old.extensions))
+    builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName("shop.example")]), critical=False)
     signed = builder.sign(load_private_key(pki / "front-proxy-ca.key"), hashes.SHA256())
     return signed.public_bytes(serialization.Encoding.PEM)
 

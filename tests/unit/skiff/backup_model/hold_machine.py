@@ -59,6 +59,9 @@ class HoldMachine(RuleBasedStateMachine):
         self.promised: set[str] = set()
         #: The backups that an activated copy has left behind. They have other API objects, if not other files.
         self.abandoned: set[str] = set()
+        #: The backups from before a rehearsal's own, if that expired before the activation. Only it proved that the
+        #: copy's directories descend from theirs, so they may be held.
+        self.unproven: set[str] = set()
         #: How many backups were made before the running cluster was activated.
         self.inherited = 0
         self.deleted: set[str] = set()
@@ -128,7 +131,7 @@ class HoldMachine(RuleBasedStateMachine):
             return  # that is a listed problem already
         current = self.files_in(backups, newest.id)
         assert self.promised - current <= self.files_in(backups, *held), "the last copy is no listed problem"
-        for key in set(held) - self.abandoned:
+        for key in set(held) - self.abandoned - self.unproven:
             assert self.files_in(backups, key) - current, "holds a backup for nothing"
 
     @rule(place=places)
@@ -203,7 +206,10 @@ class HoldMachine(RuleBasedStateMachine):
         assert self.rehearsal
         (copy, restored), self.rehearsal = self.rehearsal, None
         later = set(self.made[self.made.index(restored) + 1 :])
-        self.check_activation(copy, later & {backup.id for backup in self.open().list()})
+        existing = {backup.id for backup in self.open().list()}
+        self.check_activation(copy, later & existing)
+        if restored not in existing:
+            self.unproven |= existing - later
         self.cluster, self.inherited = copy, len(self.made)
         self.abandoned |= later
         self.back_up(1, False, MARKS[-1])

@@ -13,7 +13,7 @@ from skiff.repository.ancestry import Ancestry
 from skiff.repository.recovery_choice import Candidate
 from skiff.restore.pvc import claim_plan
 from skiff.volumes import transfer
-from tests.unit.skiff.backup_model.hold_machine import HoldMachine
+from tests.unit.skiff.backup_model.hold_machine import PLACES, HoldMachine
 from tests.unit.skiff.backup_model.machine import BackupMachine
 
 pytestmark = pytest.mark.slow
@@ -30,6 +30,18 @@ def test_short_histories_agree_with_the_model() -> None:
 
 def test_short_histories_of_directories_and_rehearsals_lose_no_file() -> None:
     explore(10, 15, HoldMachine, phases=[Phase.generate])
+
+
+def test_an_earlier_backup_is_held_if_that_of_a_rehearsal_expires_before_the_activation(request) -> None:
+    machine = HoldMachine()
+    request.addfinalizer(machine.teardown)
+    machine.install(keep=1)
+    machine.restore_directory(0, PLACES[0])
+    machine.lose_node("w1", is_replaced=False)  # its last backup outlasts the next ones
+    machine.restore_directory(0, PLACES[2])
+    assert machine.listed_holds() == []
+    machine.rehearse_and_activate(1)
+    assert machine.made[1] in machine.listed_holds()
 
 
 @pytest.mark.opt_in

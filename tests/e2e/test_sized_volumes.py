@@ -354,7 +354,8 @@ def test_upstreams_snapshot_controller_can_run_too(site: PooledDatabase) -> None
 def test_volumes_go_only_to_nodes_whose_pools_have_room(site: PooledDatabase) -> None:
     worker = site.add_host("b")
     join(site.host, worker)
-    assert "--pool-size" in skiff(site.host, "volumes", "migrate", "default/db", "--to=b", code=1)
+    # The database mounts a host directory, so the refusal is a table of results.
+    assert "--pool-size" in skiff(site.host, "volumes", "migrate", "default/db", "--to=b", code=3)
     skiff(worker, "up", "--pool-size=1Gi")
     eventually(lambda: len(site.get("csistoragecapacities", "-A")["items"]) == 2, "both pools are published")
     site.claim("large", "1Gi")

@@ -173,7 +173,9 @@ def inject_faults(site: AlertingCluster, directory: Path, repairs: ExitStack) ->
 
 
 def check_dashboard(site: AlertingCluster) -> None:
-    token = site.kubectl("create token -n kube-system default").strip()  # it has the role `view`
+    site.kubectl("create serviceaccount viewer")
+    site.kubectl("create clusterrolebinding viewer --clusterrole=view --serviceaccount=default:viewer")
+    token = site.kubectl("create token viewer").strip()
     with site.nodes[0].entered(), sync_playwright() as playwright:
         browser = playwright.chromium.launch(
             executable_path=find_chromium(), args=["--no-sandbox", "--no-proxy-server"]

@@ -20,6 +20,8 @@ CHECK_INTERVAL_SECONDS = 60.0
 BUSY_CPU_SECONDS = 1.0
 #: Under a light load, caches are cleared again whenever the process has used this many CPU seconds.
 CACHE_CLEAR_CPU_SECONDS = 10.0
+#: A scheduler on a small cluster needs hours for that. So BUSY_CPU_SECONDS are enough after this long.
+CACHE_CLEAR_SECONDS = 600.0
 #: A light load takes fewer CPU seconds than this between two checks. Under a heavier one, caches soon reach their
 #: limits, and a full garbage collection would delay many requests.
 LIGHT_LOAD_CPU_SECONDS = 6.0
@@ -80,6 +82,7 @@ async def release_memory_periodically(clock: Clock, cpu_time: Callable[[], float
     if trim is None:
         return
     cpu_at_trim = cpu_at_check = cpu_at_clear = 0.0
+    seconds_since_clear = 0.0
     trims_left = 0
     was_busy = False
     while True:
@@ -90,9 +93,12 @@ async def release_memory_periodically(clock: Clock, cpu_time: Callable[[], float
         is_busy = load >= BUSY_CPU_SECONDS
         has_become_idle = was_busy and not is_busy
         # A cluster in steady use is never idle, and would take hours to fill its caches with what is gone.
-        is_due = load < LIGHT_LOAD_CPU_SECONDS and cpu_now - cpu_at_clear >= CACHE_CLEAR_CPU_SECONDS
+        seconds_since_clear += CHECK_INTERVAL_SECONDS
+        enough_work = CACHE_CLEAR_CPU_SECONDS if seconds_since_clear < CACHE_CLEAR_SECONDS else BUSY_CPU_SECONDS
+        is_due = load < LIGHT_LOAD_CPU_SECONDS and cpu_now - cpu_at_clear >= enough_work
         if has_become_idle or is_due:
             cpu_at_clear = cpu_now
+            seconds_since_clear = 0.0
             clear_caches()
             # Python collects garbage only after many allocations, which a light load does not make.
             gc.collect()

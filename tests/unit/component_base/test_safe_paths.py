@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from component_base import mounting, safe_paths
+from tests.support.open_files import open_files
 
 
 def deep(directory: Path, levels: int) -> None:
@@ -142,8 +143,7 @@ def tree(tmp_path: Path) -> Iterator[Path]:
     (tmp_path / "link").symlink_to("a")
     (tmp_path / "b/link").symlink_to("file")
     yield tmp_path
-    targets = [os.path.realpath(descriptor) for descriptor in Path("/proc/self/fd").iterdir()]
-    assert [target for target in targets if Path(target).is_relative_to(tmp_path.resolve())] == []
+    assert open_files(tmp_path) == []
 
 
 def test_a_cursor_follows_no_link(tree: Path) -> None:

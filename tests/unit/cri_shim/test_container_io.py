@@ -8,7 +8,6 @@ import os
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from cri_shim.stdio.fifos import FifoReader, FifoWriter, make_fifo
 from cri_shim.stdio.log_file import LogFile, log_line
 from serving.session_budget import MemoryBudget
 from tests.support.manual_clock import ManualClock
+from tests.support.open_files import open_files
 from tests.support.waiting import until
 
 
@@ -73,15 +73,6 @@ async def test_after_reopening_the_old_file_is_left_alone(io: ContainerIO, tmp_p
     writers.close()
     await io.wait_drained(30)
     assert (texts(old), texts(log)) == (["stdout F before"], ["stdout F after"])
-
-
-def open_files(directory: Path) -> list[str]:
-    """Returns the names of the files in `directory` that this process has open, once for each descriptor."""
-    paths = []
-    for descriptor in Path("/proc/self/fd").iterdir():
-        with suppress(FileNotFoundError):  # such as the one that listed them
-            paths.append(descriptor.readlink())
-    return [path.name for path in paths if path.parent == directory.resolve()]
 
 
 async def test_only_the_current_log_stays_open(io: ContainerIO, tmp_path: Path) -> None:

@@ -37,6 +37,7 @@ from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.support.manual_clock import ManualClock
+from tests.support.open_files import open_files
 
 
 class Forgetful:
@@ -266,15 +267,13 @@ async def test_docker_log_failure_does_not_block_other_containers(
     core = core_of(tmp_path, store)
     containers = DockerContainers(core, docker, records, CgroupReader(HostFeatures()), all_capabilities=True)
     events = DockerEvents(core, docker, records, containers)
-    opened = []
     for _ in range(3):
         await events.reconcile()
         io = store.transient_state("good").io
         assert io is not None
         await io.wait_drained()
-        opened.append(len(os.listdir("/proc/self/fd")))
+        assert open_files(tmp_path) == ["pod/good.log"]
     assert "the output of container bad stays in Docker's log only" in caplog.text
-    assert opened[1:] == opened[:1] * 2
 
 
 async def test_shim_exits_when_container_monitoring_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

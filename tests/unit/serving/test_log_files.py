@@ -10,6 +10,7 @@ import pytest
 
 from serving.fastapi_factory import create_fastapi_app
 from serving.log_files import add_log_file_routes
+from tests.support.open_files import open_files
 
 
 @pytest.fixture
@@ -49,10 +50,9 @@ async def test_serves_directories_and_files(log_dir: Path) -> None:
 
 @pytest.mark.parametrize("name", ["way-out", "way-up/secret", "way-up/", "pipe", "none", "%2e%2e/secret", "a%00b"])
 async def test_path_traversal_is_denied(log_dir: Path, name: str) -> None:
-    before = len(os.listdir("/proc/self/fd"))
     response = await send_request(log_dir, f"/logs/{name}")
     assert (response.status_code, response.text) == (404, "404 page not found\n")
-    assert len(os.listdir("/proc/self/fd")) == before
+    assert open_files(log_dir.parent) == []
 
 
 async def test_errors_are_plain_text() -> None:

@@ -92,16 +92,17 @@ async def release_memory_periodically(clock: Clock, cpu_time: Callable[[], float
         cpu_at_check = cpu_now
         is_busy = load >= BUSY_CPU_SECONDS
         has_become_idle = was_busy and not is_busy
-        # A cluster in steady use is never idle, and would take hours to fill its caches with what is gone.
         seconds_since_clear += CHECK_INTERVAL_SECONDS
         enough_work = CACHE_CLEAR_CPU_SECONDS if seconds_since_clear < CACHE_CLEAR_SECONDS else BUSY_CPU_SECONDS
+        # A cluster in steady use is never idle, and would take hours to fill its caches with what is gone.
         is_due = load < LIGHT_LOAD_CPU_SECONDS and cpu_now - cpu_at_clear >= enough_work
         if has_become_idle or is_due:
-            cpu_at_clear = cpu_now
             seconds_since_clear = 0.0
             clear_caches()
             # Python collects garbage only after many allocations, which a light load does not make.
             gc.collect()
+            # Counted as work, a slow collection would cause the next one.
+            cpu_at_check = cpu_at_clear = cpu_time()
         was_busy = is_busy
         if cpu_now - cpu_at_trim >= BUSY_CPU_SECONDS:
             cpu_at_trim = cpu_now

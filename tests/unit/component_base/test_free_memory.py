@@ -59,14 +59,14 @@ async def garbage():
     for _ in range(40_000):
         circle = [bytes([1]) * 3000]
         circle.append(circle)
-    return await returned(resident(), [5.0, 5.5])
+    return await returned(resident(), [5.0, 5.5, 5.5])
 
 
 async def cached():
     cache = bytearray(b"1" * 50_000_000)
     before = resident()
     free_memory.clear_when_idle(cache.clear)
-    return await returned(before, [5.0, 5.5])
+    return await returned(before, [5.0, 5.5, 5.5])
 
 
 def work():
@@ -140,3 +140,12 @@ async def test_caches_and_garbage_go_unless_the_load_is_heavy(cpu_seconds_by_min
             clock, lambda: sum(cpu_seconds_by_minute[: clock.sleep.await_count])
         )
     assert cleared == collected == minutes
+
+
+async def test_a_slow_collection_does_not_cause_the_next(monkeypatch):
+    clock = Mock(sleep=AsyncMock(side_effect=[None] * 60))
+    collector = Mock()
+    monkeypatch.setattr(free_memory, "gc", collector)
+    with suppress(StopAsyncIteration):
+        await free_memory.release_memory_periodically(clock, lambda: 5.0 + 2.0 * collector.collect.call_count)
+    assert collector.collect.call_count == 1

@@ -356,6 +356,7 @@ def test_volumes_go_only_to_nodes_whose_pools_have_room(site: PooledDatabase) ->
     join(site.host, worker)
     # The database mounts a host directory, so the refusal is a table of results.
     assert "--pool-size" in skiff(site.host, "volumes", "migrate", "default/db", "--to=b", code=3)
+    assert site.get("pod/db")["spec"]["nodeName"] == "a"
     skiff(worker, "up", "--pool-size=1Gi")
     eventually(lambda: len(site.get("csistoragecapacities", "-A")["items"]) == 2, "both pools are published")
     site.claim("large", "1Gi")

@@ -317,6 +317,8 @@ async def test_a_start_that_fails_after_its_caller_has_left_is_recorded_and_not_
         await failed.wait()
         raise OSError("no such program")
 
+    gc.collect()  # earlier tests' garbage may log, too
+    caplog.clear()
     backend.start = fail
     start = asyncio.create_task(ContainerLifecycle(core, backend, backend).start("c"))
     await asyncio.sleep(0)

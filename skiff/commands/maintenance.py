@@ -1,6 +1,6 @@
 """What `skiff node reboot`, `upgrade --all` and `config apply` share: options, the plan, its confirmation, progress."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -38,8 +38,18 @@ TIMEOUT = click.option(
 CONTINUES = f"it continues without this command; {SHOW_COMMAND} shows it, and {DELETE_COMMAND} cancels it"
 
 
-def run_maintenance(state_dir: Path, request: MaintenanceSpec, files: Sequence[Path], dry_run: bool, yes: bool) -> None:
-    """Starts an operation, unless the same one is running, and follows it. Exits or raises CommandError on failure."""
+def run_maintenance(
+    state_dir: Path,
+    request: MaintenanceSpec,
+    files: Sequence[Path],
+    dry_run: bool,
+    yes: bool,
+    upgrade_this_node: Callable[[], None] | None = None,
+) -> None:
+    """Starts an operation, unless the same one is running, and follows it. Exits or raises CommandError on failure.
+
+    An upgrade needs `upgrade_this_node`, for a plan that has a `first_node`.
+    """
     from skiff.maintenance import submission  # imported lazily: it loads the scheduler
 
     preflight.require_root(f"the {request.type.lower()} of nodes needs root")
@@ -52,6 +62,12 @@ def run_maintenance(state_dir: Path, request: MaintenanceSpec, files: Sequence[P
     if operation is None or operation.status.phase.is_final:
         plan = cluster.run(layout, report, partial(submission.read_plan, request, list(packages)))
         if not review(plan, dry_run, yes):
+            return
+        if plan.first_node:
+            assert upgrade_this_node is not None
+            report(cluster.run(layout, report, partial(submission.back_up, plan)))
+            upgrade_this_node()
+        if not plan.jobs:
             return
         operation = cluster.run(layout, report, partial(submission.submit, plan, packages))
     else:
@@ -77,7 +93,7 @@ def review(plan: "Plan", dry_run: bool, yes: bool) -> bool:
     click.echo("\n  ".join(["Plan, one node at a time:", *plan.lines]))
     if plan.obstacles:
         fail("\n  ".join(["no node was changed, because:", *plan.obstacles]))
-    if dry_run or not plan.jobs:
+    if dry_run or not (plan.jobs or plan.first_node):
         return False
     if not yes:
         _confirm()

@@ -2,6 +2,7 @@
 
 import asyncio
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import click
@@ -50,7 +51,9 @@ def upgrade(
     or else to the version that is installed on it. This stops at the first failure.
     """
     if all_nodes:
-        run_maintenance(state_dir, MaintenanceSpec("Upgrade", (), timeoutSeconds=timeout), packages, dry_run, yes)
+        request = MaintenanceSpec("Upgrade", (), timeoutSeconds=timeout)
+        upgrade_this_node = partial(_upgrade_this_node, state_dir, is_rollback=False, yes=True)  # the plan has asked
+        run_maintenance(state_dir, request, packages, dry_run, yes, upgrade_this_node)
     elif packages or dry_run or timeout != DEFAULT_TIMEOUT_SECONDS:
         raise click.UsageError("PACKAGE, --dry-run and --timeout need --all")
     else:

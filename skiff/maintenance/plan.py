@@ -38,6 +38,15 @@ class Plan:
     lines: list[str] = field(default_factory=list)
     #: If there are any, nothing may begin.
     obstacles: list[str] = field(default_factory=list)
+    #: The node that the command upgrades itself before it starts the operation, if any.
+    first_node: str = ""
+
+    def take_out_first_node(self, name: str) -> None:
+        """Leaves a node to the command, if it has a job."""
+        if self.jobs.pop(name, None):
+            self.first_node = name
+            self.spec = replace(self.spec, nodes=tuple(self.jobs))
+            self.lines.append(f"{name} is first, since the files of its running apiserver have been replaced")
 
 
 def make_plan(

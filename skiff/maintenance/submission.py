@@ -72,6 +72,10 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
     )
     plan = make_plan(request, packages, control_plane, hosts, snapshot)
     if request.type == "Upgrade":
+        # An apiserver imports some modules at their first use, such as those that write the operation's object.
+        # After `git pull`, these may not fit the ones that it has loaded.
+        if not packages and "apiserver" in node_versions.outdated(cluster.layout):
+            plan.take_out_first_node(cluster.node_name)
         plan.lines += announcement.lines(await catalogue.upcoming(cluster.client))
     return plan
 
@@ -94,7 +98,8 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
     try:
         await operation.supervise(_prepare(operation, plan, files))
     except FAILURES as error:
-        message = f"{describe_failure(error)}; no node was changed"
+        unchanged = f"no node but {plan.first_node}" if plan.first_node else "no node"
+        message = f"{describe_failure(error)}; {unchanged} was changed"
         await execution.finish(operation, plan.spec.nodes, Phase.FAILED, message)
         await _delete(cluster, operation.object)  # its user is told, so it needs no alert
         raise CommandError(message) from error
@@ -126,8 +131,13 @@ async def _prepare(operation: execution.Maintenance, plan: Plan, files: Mapping[
     own_job = plan.jobs.get(cluster.node_name)
     if own_job and (revision := own_job.revision):
         await signed_revisions.propose(cluster.client, signed_revisions.RevisionProposal(uid, revision), cluster.layout)
+    operation.report(await back_up(plan, cluster))
+
+
+async def back_up(plan: Plan, cluster: Cluster) -> str:
+    """Writes a backup file, and returns a line that names it. Raises OSError too."""
     version = plan.spec.version if plan.spec.type == "Upgrade" else ""
-    operation.report(f"wrote the backup file {await asyncio.to_thread(_save_datastore, cluster, version)}")
+    return f"wrote the backup file {await asyncio.to_thread(_save_datastore, cluster, version)}"
 
 
 def _save_datastore(cluster: Cluster, version: str) -> Path:

@@ -135,9 +135,12 @@ async def _prepare(operation: execution.Maintenance, plan: Plan, files: Mapping[
 
 
 async def back_up(plan: Plan, cluster: Cluster) -> str:
-    """Writes a backup file, and returns a line that names it. Raises OSError too."""
+    """Writes a backup file, and returns a line that names it."""
     version = plan.spec.version if plan.spec.type == "Upgrade" else ""
-    return f"wrote the backup file {await asyncio.to_thread(_save_datastore, cluster, version)}"
+    try:
+        return f"wrote the backup file {await asyncio.to_thread(_save_datastore, cluster, version)}"
+    except OSError as error:
+        raise CommandError(describe_failure(error)) from error
 
 
 def _save_datastore(cluster: Cluster, version: str) -> Path:

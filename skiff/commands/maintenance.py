@@ -65,10 +65,8 @@ def run_maintenance(
             return
         if plan.first_node:
             assert upgrade_this_node is not None
-            report(cluster.run(layout, report, partial(submission.back_up, plan)))
+            cluster.run(layout, report, partial(submission.prepare_first_node, plan))
             upgrade_this_node()
-        if not plan.jobs:
-            return
         operation = cluster.run(layout, report, partial(submission.submit, plan, packages))
     else:
         running = operation.spec
@@ -93,7 +91,7 @@ def review(plan: "Plan", dry_run: bool, yes: bool) -> bool:
     click.echo("\n  ".join(["Plan, one node at a time:", *plan.lines]))
     if plan.obstacles:
         fail("\n  ".join(["no node was changed, because:", *plan.obstacles]))
-    if dry_run or not (plan.jobs or plan.first_node):
+    if dry_run or not plan.jobs:
         return False
     if not yes:
         _confirm()

@@ -52,7 +52,8 @@ def upgrade(
     """
     if all_nodes:
         request = MaintenanceSpec("Upgrade", (), timeoutSeconds=timeout)
-        upgrade_this_node = partial(_upgrade_this_node, state_dir, is_rollback=False, yes=True)  # the plan has asked
+        # The plan has asked already.
+        upgrade_this_node = partial(_upgrade_this_node, state_dir, False, yes=True, result="this node is upgraded")
         run_maintenance(state_dir, request, packages, dry_run, yes, upgrade_this_node)
     elif packages or dry_run or timeout != DEFAULT_TIMEOUT_SECONDS:
         raise click.UsageError("PACKAGE, --dry-run and --timeout need --all")
@@ -60,7 +61,7 @@ def upgrade(
         _upgrade_this_node(state_dir, rollback, yes)
 
 
-def _upgrade_this_node(state_dir: Path, is_rollback: bool, yes: bool) -> None:
+def _upgrade_this_node(state_dir: Path, is_rollback: bool, yes: bool, result: str = "upgrade complete") -> None:
     preflight.require_root("upgrading needs root")
     clock = SystemClock()
     layout = Layout.of(state_dir)
@@ -101,7 +102,7 @@ def _upgrade_this_node(state_dir: Path, is_rollback: bool, yes: bool) -> None:
     except KeyboardInterrupt:
         fail("interrupted; run it again to complete it", 130)
     installed_versions.prune()
-    progress.report("upgrade complete")
+    progress.report(result)
 
 
 async def upgrade_node(

@@ -24,10 +24,14 @@ class ControlPlane:
     #: The node on which the command runs.
     local_node: str
     has_external_datastore: bool = False
+    #: Whether the local node must be upgraded before its apiserver can store the operation.
+    is_local_first: bool = False
 
     def order(self, names: Collection[str]) -> tuple[str, ...]:
-        """Sorts the control plane first. The local node is its last, since its reboot ends the user's login."""
-        return tuple(sorted(set(names), key=lambda name: (name not in self.nodes, name == self.local_node, name)))
+        """Sorts the control plane first. The local node is usually its last, since its reboot ends the user's login."""
+        local_rank = -1 if self.is_local_first else 1
+        ranks = {self.local_node: local_rank}
+        return tuple(sorted(set(names), key=lambda name: (name not in self.nodes, ranks.get(name, 0), name)))
 
 
 @dataclass
@@ -38,15 +42,10 @@ class Plan:
     lines: list[str] = field(default_factory=list)
     #: If there are any, nothing may begin.
     obstacles: list[str] = field(default_factory=list)
-    #: The node that the command upgrades itself before it starts the operation, if any.
+    #: The node that the command upgrades itself, if any. The operation then begins by verifying that node.
     first_node: str = ""
-
-    def take_out_first_node(self, name: str) -> None:
-        """Leaves a node to the command, if it has a job."""
-        if self.jobs.pop(name, None):
-            self.first_node = name
-            self.spec = replace(self.spec, nodes=tuple(self.jobs))
-            self.lines.append(f"{name} is first, since the files of its running apiserver have been replaced")
+    #: By workload, its Ready pods before the upgrade of `first_node`.
+    ready_before: dict[str, int] = field(default_factory=dict)
 
 
 def make_plan(
@@ -75,6 +74,9 @@ def make_plan(
         plan.jobs[name] = Job(request.type, version, package)
         plan.obstacles += _host_obstacles(name, facts, package, needs_package=bool(packages))
         plan.lines.append(f"{title}: {f'upgrade to {version}' if request.type == 'Upgrade' else 'reboot'}")
+        if control_plane.is_local_first and name == control_plane.local_node:
+            plan.first_node = name
+            plan.lines.append("  its files were replaced, so this command upgrades it and must not be interrupted")
         if name in control_plane.nodes and len(control_plane.nodes) < min_redundant:
             plan.lines.append(f"  downtime: the API, since there are fewer than {min_redundant} control-plane nodes")
         if request.type == "Reboot":

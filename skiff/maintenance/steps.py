@@ -137,6 +137,11 @@ def decide(checkpoint: MaintenanceCheckpoint, snapshot: Snapshot, report: JobRep
     return decision
 
 
+def count_ready(snapshot: Snapshot) -> dict[str, int]:
+    """Returns the number of Ready pods of each workload that has any."""
+    return {uid: count for uid, workload in snapshot.workloads.items() if (count := workload.ready())}
+
+
 @dataclass(frozen=True)
 class _NodeTurn:
     checkpoint: MaintenanceCheckpoint
@@ -178,8 +183,7 @@ class _NodeTurn:
             return skipped
         if wait := self._wait_for_nodes():
             return wait
-        ready = {uid: count for uid, workload in self.snapshot.workloads.items() if (count := workload.ready())}
-        return self._enter(Step.CORDON if self._is_reboot else Step.START, ready_before=ready)
+        return self._enter(Step.CORDON if self._is_reboot else Step.START, ready_before=count_ready(self.snapshot))
 
     def cordon(self) -> Decision:
         if self._node and not self._node["spec"].get("unschedulable"):

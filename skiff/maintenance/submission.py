@@ -7,6 +7,7 @@ Functions raise CommandError, StatusError or TransportError.
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -25,7 +26,7 @@ from skiff.errors import CommandError
 from skiff.maintenance import announcement, cluster_access, execution
 from skiff.maintenance.agent_service import HostFacts, NodeMaintenance
 from skiff.maintenance.plan import ControlPlane, Plan, make_plan
-from skiff.maintenance.steps import MaintenanceCheckpoint
+from skiff.maintenance.steps import MaintenanceCheckpoint, Step, count_ready
 from skiff.node.config import settings
 from skiff.node.host.package_files import Package
 from skiff.node.membership import node_versions
@@ -41,6 +42,7 @@ KEPT_BACKUPS = 3
 POLL_SECONDS = 1.0
 #: How long beyond a step's timeout the command waits for any sign of a coordinator.
 SILENCE_SECONDS = 120.0
+RUNNING = f"another reboot, upgrade or reconfiguration is running; see {maintenance.SHOW_COMMAND}"
 
 
 async def find_current(cluster: Cluster) -> ClusterMaintenance | None:
@@ -70,14 +72,31 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
     hosts = await cluster_access.for_each_node(
         control_plane.order(request.nodes or {*members, *snapshot.nodes}), inspect
     )
+    if request.type == "Upgrade" and _has_replaced_apiserver(cluster, hosts.get(cluster.node_name)):
+        control_plane = replace(control_plane, is_local_first=True)
     plan = make_plan(request, packages, control_plane, hosts, snapshot)
     if request.type == "Upgrade":
-        # An apiserver imports some modules at their first use, such as those that write the operation's object.
-        # After `git pull`, these may not fit the ones that it has loaded.
-        if not packages and "apiserver" in node_versions.outdated(cluster.layout):
-            plan.take_out_first_node(cluster.node_name)
         plan.lines += announcement.lines(await catalogue.upcoming(cluster.client))
     return plan
+
+
+def _has_replaced_apiserver(cluster: Cluster, facts: HostFacts | str | None) -> bool:
+    """An apiserver imports some modules at their first use, such as those that write the operation's object. After
+    `git pull`, they may not fit the ones that it has loaded. A package leaves the running version's files alone.
+    """
+    return isinstance(facts, HostFacts) and not facts.format and "apiserver" in node_versions.outdated(cluster.layout)
+
+
+async def prepare_first_node(plan: Plan, cluster: Cluster) -> None:
+    """Does what the operation does before any other node's turn, and sets `plan.ready_before`."""
+    cluster.report(await _back_up(plan, cluster))
+    # The plan may have waited long for its confirmation.
+    obstacles = (await read_plan(plan.spec, (), cluster)).obstacles
+    if (current := await find_current(cluster)) and not current.status.phase.is_final:
+        obstacles.append(RUNNING)
+    if obstacles:
+        raise CommandError("\n  ".join(["no node was changed, because:", *obstacles]))
+    plan.ready_before = count_ready(await cluster_access.read_snapshot(cluster))
 
 
 async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) -> ClusterMaintenance:
@@ -92,9 +111,7 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
     except StatusError as error:
         if error.code != 409:
             raise
-        raise CommandError(
-            f"another reboot, upgrade or reconfiguration is running; see {maintenance.SHOW_COMMAND}"
-        ) from error
+        raise CommandError(RUNNING) from error
     try:
         await operation.supervise(_prepare(operation, plan, files))
     except FAILURES as error:
@@ -104,6 +121,8 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
         await _delete(cluster, operation.object)  # its user is told, so it needs no alert
         raise CommandError(message) from error
     first = MaintenanceCheckpoint(uid=operation.object.metadata.uid, spec=plan.spec, since=cluster.clock.now())
+    if plan.first_node:
+        first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=plan.ready_before)
     await execution.save_checkpoint(operation, first)
     await operation.release()
     return operation.object
@@ -131,10 +150,11 @@ async def _prepare(operation: execution.Maintenance, plan: Plan, files: Mapping[
     own_job = plan.jobs.get(cluster.node_name)
     if own_job and (revision := own_job.revision):
         await signed_revisions.propose(cluster.client, signed_revisions.RevisionProposal(uid, revision), cluster.layout)
-    operation.report(await back_up(plan, cluster))
+    if not plan.first_node:
+        operation.report(await _back_up(plan, cluster))
 
 
-async def back_up(plan: Plan, cluster: Cluster) -> str:
+async def _back_up(plan: Plan, cluster: Cluster) -> str:
     """Writes a backup file, and returns a line that names it."""
     version = plan.spec.version if plan.spec.type == "Upgrade" else ""
     try:

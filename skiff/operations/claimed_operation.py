@@ -19,6 +19,7 @@ from contracts.storage_operations import AnyOperation, OperationStatus, Phase
 from contracts.volume_records import JsonStruct
 from kubeclient.rest import JSON_PATCH, MERGE_PATCH
 from skiff.errors import CommandError
+from skiff.node.membership import node_versions
 from skiff.operations.cluster import Cluster
 
 #: What ends an operation as Failed. Cancellation is Ctrl-C.
@@ -60,7 +61,13 @@ class ClaimedOperation(Generic[AnyOperation]):
             body["metadata"]["annotations"] = annotations
         if await cluster.find(f"{kind.collection}?limit=1") is None:
             raise CommandError(f"the API lacks {api.GROUP}; run `skiff upgrade`, or `skiff up`, on this node")
-        created = await cluster.client.create(kind.collection, body)
+        try:
+            created = await cluster.client.create(kind.collection, body)
+        except StatusError as error:
+            if error.code == 500 and "apiserver" in node_versions.outdated(cluster.layout):
+                cause = "skiff's code has changed since the apiserver started; run `skiff upgrade` on this node"
+                raise CommandError(f"{error.message}. {cause}") from error
+            raise
         return cls(cluster, msgspec.convert(created, kind), is_created_here=True)
 
     @classmethod

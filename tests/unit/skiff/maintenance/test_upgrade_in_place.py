@@ -1,72 +1,102 @@
-"""`skiff upgrade --all` after `git pull` has replaced the files of the running components."""
+"""`skiff upgrade --all` on node a, after `git pull` has replaced the files of the running components."""
 
 import asyncio
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from contracts.maintenance import MaintenanceSpec
+from apimachinery.errors import StatusError
+from contracts.maintenance import PATH, MaintenanceSpec
 from skiff.commands import maintenance
 from skiff.errors import CommandError
-from skiff.maintenance import cluster_access, submission
-from skiff.maintenance.maintenance_job import Job
-from skiff.maintenance.plan import Plan
+from skiff.maintenance import maintenance_job
+from skiff.maintenance.agent_service import HostFacts, NodeMaintenance
 from skiff.node.membership import node_versions
+from tests.unit.skiff.maintenance import objects
+from tests.unit.skiff.maintenance.fake_cluster import PODS
 
 
 @pytest.fixture
 def upgrade_all(fake, monkeypatch):
-    """Returns a function that runs the command on node a, and returns its steps."""
-    steps = []
+    """Returns a function that runs the command. `fake.changed` gets the upgraded nodes."""
 
-    async def submit(plan, *_):
-        assert plan.spec.nodes == tuple(plan.jobs)
-        steps.append(f"submit {''.join(plan.jobs)}")
+    def inspect(_agent, _type):
+        return HostFacts(
+            architecture="amd64", format=fake.format, installed_version="2", running_version="1", free_bytes=10**10
+        )
 
-    def upgrade_this_node():
-        steps.append(f"upgrade a after {len(list(fake.layout.maintenance_backups.iterdir()))} backup")
+    def upgrade_by_job(*_):
+        fake.changed.append(fake._host)
+        return True
 
+    fake.format = None
     monkeypatch.setattr("skiff.operations.cluster.run", lambda _layout, _report, work: asyncio.run(work(fake)))
     monkeypatch.setattr("skiff.node.host.preflight.require_root", Mock())
     monkeypatch.setattr("skiff.node.host.reserved_ports.reclaim", Mock())
     monkeypatch.setattr("skiff.safer_defaults.catalogue.upcoming", AsyncMock(return_value=[]))
     monkeypatch.setattr(maintenance, "require_control_plane", lambda _: (fake.layout, None))
-    monkeypatch.setattr(maintenance, "follow", Mock())
-    monkeypatch.setattr(cluster_access, "read_snapshot", AsyncMock(return_value=Mock(nodes={})))
-    monkeypatch.setattr(cluster_access, "for_each_node", AsyncMock())
-    monkeypatch.setattr(node_versions, "recorded_versions", AsyncMock(return_value={}))
-    monkeypatch.setattr(submission, "submit", submit)
+    monkeypatch.setattr(maintenance, "follow", lambda *_: asyncio.run(fake.coordinate()))
+    monkeypatch.setattr(maintenance_job, "_run_upgrade", upgrade_by_job)
+    monkeypatch.setattr(NodeMaintenance, "inspect", inspect)
+    monkeypatch.setattr(node_versions, "recorded_versions", AsyncMock(return_value=dict.fromkeys("abc", "1")))
+    monkeypatch.setattr(node_versions, "outdated", lambda _: ["apiserver"])
 
-    def run(nodes, outdated, dry_run=False):
-        plan = Plan(MaintenanceSpec("Upgrade", tuple(nodes), "2"), dict.fromkeys(nodes, Job("Upgrade", "2")))
-        monkeypatch.setattr(submission, "make_plan", lambda *_: plan)
-        monkeypatch.setattr(node_versions, "outdated", lambda _: outdated)
-        request = MaintenanceSpec("Upgrade", ())
-        maintenance.run_maintenance(fake.layout.state, request, (), dry_run, True, upgrade_this_node)
-        return steps
+    def run(dry_run=False, yes=True, side_effect=lambda: None):
+        def upgrade_this_node():
+            assert PATH not in fake.objects
+            assert len(list(fake.layout.maintenance_backups.iterdir())) == 1
+            fake.changed.append("a, by the command")
+            side_effect()
+
+        request = MaintenanceSpec("Upgrade", (), timeoutSeconds=300)
+        maintenance.run_maintenance(fake.layout.state, request, (), dry_run, yes, upgrade_this_node)
 
     return run
 
 
-@pytest.mark.parametrize(
-    ("nodes", "outdated", "steps"),
-    [
-        ("bac", ["apiserver"], ["upgrade a after 1 backup", "submit bc"]),
-        ("a", ["apiserver"], ["upgrade a after 1 backup"]),
-        ("bc", ["apiserver"], ["submit bc"]),
-        ("bac", [], ["submit bac"]),
-    ],
-)
-def test_a_replaced_apiserver_is_upgraded_before_it_must_store_the_operation(upgrade_all, nodes, outdated, steps):
-    assert upgrade_all(nodes, outdated) == steps
+def test_a_replaced_apiserver_is_upgraded_before_it_must_store_the_operation(fake, upgrade_all):
+    upgrade_all()
+    assert fake.changed == ["a, by the command", "b", "c"]
+    assert fake.status["message"] == "upgraded to 2: a, b, c"
+    assert len(list(fake.layout.maintenance_backups.iterdir())) == 1
 
 
-def test_a_dry_run_only_names_the_first_node(upgrade_all, capsys):
-    assert upgrade_all("bac", ["apiserver"], dry_run=True) == []
-    assert "a is first" in capsys.readouterr().out
+def test_no_other_node_follows_if_the_first_breaks_a_workload(fake, upgrade_all):
+    upgrade_all(side_effect=lambda: objects.set_ready(fake.objects[f"{PODS}/web-1"], False))
+    assert (fake.changed, fake.status["phase"]) == (["a, by the command"], "Failed")
+    assert "stopped at node a" in fake.status["message"]
 
 
-def test_no_node_is_upgraded_without_a_backup(upgrade_all, monkeypatch):
+@pytest.mark.parametrize(("package_format", "outdated"), [("deb", ["apiserver"]), (None, [])])
+def test_otherwise_this_node_is_the_last(fake, upgrade_all, monkeypatch, package_format, outdated):
+    fake.format = package_format
+    monkeypatch.setattr(node_versions, "outdated", lambda _: outdated)
+    upgrade_all()
+    assert fake.changed == ["b", "c", "a"]
+
+
+def test_a_dry_run_changes_nothing(fake, upgrade_all, capsys):
+    upgrade_all(dry_run=True)
+    assert "a (control plane): upgrade to 2\n    its files were replaced" in capsys.readouterr().out
+    assert fake.changed == []
+
+
+def test_a_node_that_is_lost_during_the_question_stops_the_first_upgrade(fake, upgrade_all, monkeypatch):
+    monkeypatch.setattr(maintenance, "_confirm", lambda: fake.back_at.update(b=float("inf")))
+    with pytest.raises(CommandError, match="node b does not respond"):
+        upgrade_all(yes=False)
+    assert fake.changed == []
+
+
+def test_no_node_is_upgraded_without_a_backup(fake, upgrade_all, monkeypatch):
     monkeypatch.setattr("skiff.backup.datastore.save", Mock(side_effect=OSError(28, "No space left on device")))
     with pytest.raises(CommandError, match="No space left"):
-        upgrade_all("bac", ["apiserver"])
+        upgrade_all()
+    assert fake.changed == []
+
+
+@pytest.mark.usefixtures("upgrade_all")
+async def test_another_operation_names_the_replaced_files_as_the_cause(fake):
+    fake.client.create = AsyncMock(side_effect=StatusError(500, "InternalError", "ImportError"))
+    with pytest.raises(CommandError, match="run `skiff upgrade` on this node"):
+        await fake.submit("Reboot")

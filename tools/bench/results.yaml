@@ -3,35 +3,35 @@
 home-cluster:
   title: Aged home cluster (lower is better)
   command: home-cluster ARGS="--seconds=120 --rounds=3"
-  commit: 982a92867
-  peer: Kubernetes 1.34.3 and etcd 3.5.16
+  commit: 2b4841859
+  peer: Kubernetes 1.34.3 and etcd 3.4.23
   conditions: one sample of two minutes and three runs of Helm 4.2, on an idle host
   rows:
-    "Memory, MB": [265, 1430]
-    "Controller manager's memory, MB": [45.4, 133]
-    "CPU, % of a core": [3.97, 21.5]
-    "Disk writes, GB a day": [2.72, 27.7]
-    "Disk flushes, thousands a day": [212, 3060]
-    "helm list -A: CPU in total, s": [1.72, 2.24]
-    "helm list -A: the server's share, s": [0.24, 0.55]
-    "Restart after a kill, s": [1.86, 16.5]
-    "Restart: CPU, s": [2.14, 14]
-    "Restart: memory afterwards, MB": [199, 954]
-    "Restarted controller manager, MB": [46.7, 114]
+    "Memory, MB": [263, 1380]
+    "Controller manager's memory, MB": [45.4, 141]
+    "CPU, % of a core": [4.02, 21.2]
+    "Disk writes, GB a day": [2.74, 26.3]
+    "Disk flushes, thousands a day": [210, 3000]
+    "helm list -A: CPU in total, s": [2.02, 3.38]
+    "helm list -A: the server's share, s": [0.25, 1.17]
+    "Restart after a kill, s": [1.85, 8.66]
+    "Restart: CPU, s": [2.18, 12.9]
+    "Restart: memory afterwards, MB": [200, 1110]
+    "Restarted controller manager, MB": [46.6, 195]
 creates:
   title: Creates per second (higher is better)
   command: creates ARGS=--rounds=3
-  commit: 982a92867
-  peer: Kubernetes 1.34.3 and etcd 3.5.16
+  commit: 2b4841859
+  peer: Kubernetes 1.34.3 and etcd 3.4.23
   conditions: medians of three rounds on an idle host
   rows:
-    Pods that differ, 16 connections: [482, 320]
-    Pods with equal containers, 16: [650, 304]
-    Identical pods, 16: [1088, 316]
-    Identical pods as protobuf, 16: [1123, 392]
-    Secrets of 150 KB, 4: [112, 48]
-    ConfigMaps, 32: [2770, 903]
-    ConfigMaps, 1: [856, 248]
+    Pods that differ, 16 connections: [542, 313]
+    Pods with equal containers, 16: [682, 309]
+    Identical pods, 16: [1031, 307]
+    Identical pods as protobuf, 16: [1245, 361]
+    Secrets of 150 KB, 4: [126, 52]
+    ConfigMaps, 32: [3119, 1068]
+    ConfigMaps, 1: [874, 242]
 operators:
   title: Operator workloads, seconds (lower is better)
   command: operators ARGS=--manifests=DIRECTORY

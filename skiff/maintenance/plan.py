@@ -44,8 +44,6 @@ class Plan:
     obstacles: list[str] = field(default_factory=list)
     #: The node that the command upgrades itself, if any. The operation then begins by verifying that node.
     first_node: str = ""
-    #: By workload, its Ready pods before the upgrade of `first_node`.
-    ready_before: dict[str, int] = field(default_factory=dict)
 
 
 def make_plan(
@@ -67,16 +65,17 @@ def make_plan(
         title = f"{name} ({'control plane' if name in control_plane.nodes else 'worker'})"
         if facts.obstacle:
             plan.obstacles.append(f"node {name}: {printable(facts.obstacle)}")
-        if version and facts.running_version == version:
+        is_first = control_plane.is_local_first and name == control_plane.local_node
+        if version and facts.running_version == version and not is_first:
             plan.lines.append(f"{title}: runs {version} already")
             continue
         package = next((p for p in packages if (p.format, p.architecture) == (facts.format, facts.architecture)), None)
         plan.jobs[name] = Job(request.type, version, package)
         plan.obstacles += _host_obstacles(name, facts, package, needs_package=bool(packages))
         plan.lines.append(f"{title}: {f'upgrade to {version}' if request.type == 'Upgrade' else 'reboot'}")
-        if control_plane.is_local_first and name == control_plane.local_node:
+        if is_first:
             plan.first_node = name
-            plan.lines.append("  its files were replaced, so this command upgrades it and must not be interrupted")
+            plan.lines.append("  its files were replaced, so this command upgrades it; stay logged in meanwhile")
         if name in control_plane.nodes and len(control_plane.nodes) < min_redundant:
             plan.lines.append(f"  downtime: the API, since there are fewer than {min_redundant} control-plane nodes")
         if request.type == "Reboot":

@@ -15,7 +15,7 @@ import httpx
 import msgspec
 
 from apimachinery.errors import StatusError, tolerate
-from component_base.durability import make_directories
+from component_base.durability import make_directories, write_private
 from component_base.polling import poll
 from component_base.suggested_commands import shell_command
 from contracts import maintenance
@@ -28,6 +28,7 @@ from skiff.maintenance.agent_service import HostFacts, NodeMaintenance
 from skiff.maintenance.plan import ControlPlane, Plan, make_plan
 from skiff.maintenance.steps import MaintenanceCheckpoint, Step, count_ready
 from skiff.node.config import settings
+from skiff.node.config.settings import Layout
 from skiff.node.host.package_files import Package
 from skiff.node.membership import node_versions
 from skiff.operations.agent_client import AgentError
@@ -43,6 +44,8 @@ POLL_SECONDS = 1.0
 #: How long beyond a step's timeout the command waits for any sign of a coordinator.
 SILENCE_SECONDS = 120.0
 RUNNING = f"another reboot, upgrade or reconfiguration is running; see {maintenance.SHOW_COMMAND}"
+#: For the version of an unverified upgrade of this node, the result of `count_ready` before it.
+Baseline = dict[str, dict[str, int]]
 
 
 async def find_current(cluster: Cluster) -> ClusterMaintenance | None:
@@ -72,7 +75,7 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
     hosts = await cluster_access.for_each_node(
         control_plane.order(request.nodes or {*members, *snapshot.nodes}), inspect
     )
-    if request.type == "Upgrade" and _has_replaced_apiserver(cluster, hosts.get(cluster.node_name)):
+    if request.type == "Upgrade" and _must_be_first(cluster.layout, hosts.get(cluster.node_name)):
         control_plane = replace(control_plane, is_local_first=True)
     plan = make_plan(request, packages, control_plane, hosts, snapshot)
     if request.type == "Upgrade":
@@ -80,15 +83,24 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
     return plan
 
 
-def _has_replaced_apiserver(cluster: Cluster, facts: HostFacts | str | None) -> bool:
-    """An apiserver imports some modules at their first use, such as those that write the operation's object. After
+def _must_be_first(layout: Layout, facts: HostFacts | str | None) -> bool:
+    """Returns whether this node must be upgraded before the operation is stored, or was and is still unverified.
+
+    An apiserver imports some modules at their first use, such as those that write the operation's object. After
     `git pull`, they may not fit the ones that it has loaded. A package leaves the running version's files alone.
     """
-    return isinstance(facts, HostFacts) and not facts.format and "apiserver" in node_versions.outdated(cluster.layout)
+    if not isinstance(facts, HostFacts) or facts.format:
+        return False
+    return facts.installed_version in _read_baseline(layout) or "apiserver" in node_versions.outdated(layout)
+
+
+def _read_baseline(layout: Layout) -> Baseline:
+    file = layout.upgrade_baseline
+    return msgspec.json.decode(file.read_bytes(), type=Baseline) if file.exists() else {}
 
 
 async def prepare_first_node(plan: Plan, cluster: Cluster) -> None:
-    """Does what the operation does before any other node's turn, and sets `plan.ready_before`."""
+    """Does what the operation does before any other node's turn. A retry keeps the first baseline."""
     cluster.report(await _back_up(plan, cluster))
     # The plan may have waited long for its confirmation.
     obstacles = (await read_plan(plan.spec, (), cluster)).obstacles
@@ -96,7 +108,9 @@ async def prepare_first_node(plan: Plan, cluster: Cluster) -> None:
         obstacles.append(RUNNING)
     if obstacles:
         raise CommandError("\n  ".join(["no node was changed, because:", *obstacles]))
-    plan.ready_before = count_ready(await cluster_access.read_snapshot(cluster))
+    if plan.spec.version not in _read_baseline(cluster.layout):
+        baseline = {plan.spec.version: count_ready(await cluster_access.read_snapshot(cluster))}
+        write_private(cluster.layout.upgrade_baseline, msgspec.json.encode(baseline))
 
 
 async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) -> ClusterMaintenance:
@@ -122,8 +136,11 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
         raise CommandError(message) from error
     first = MaintenanceCheckpoint(uid=operation.object.metadata.uid, spec=plan.spec, since=cluster.clock.now())
     if plan.first_node:
-        first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=plan.ready_before)
+        ready_before = _read_baseline(cluster.layout)[plan.spec.version]
+        first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=ready_before)
     await execution.save_checkpoint(operation, first)
+    if plan.first_node:
+        cluster.layout.upgrade_baseline.unlink()
     await operation.release()
     return operation.object
 

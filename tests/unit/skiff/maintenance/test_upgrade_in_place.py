@@ -21,8 +21,9 @@ def upgrade_all(fake, monkeypatch):
     """Returns a function that runs the command. `fake.changed` gets the upgraded nodes."""
 
     def inspect(_agent, _type):
+        running = "2" if any(name.startswith(fake._host) for name in fake.changed) else "1"
         return HostFacts(
-            architecture="amd64", format=fake.format, installed_version="2", running_version="1", free_bytes=10**10
+            architecture="amd64", format=fake.format, installed_version="2", running_version=running, free_bytes=10**10
         )
 
     def upgrade_by_job(*_):
@@ -39,12 +40,12 @@ def upgrade_all(fake, monkeypatch):
     monkeypatch.setattr(maintenance_job, "_run_upgrade", upgrade_by_job)
     monkeypatch.setattr(NodeMaintenance, "inspect", inspect)
     monkeypatch.setattr(node_versions, "recorded_versions", AsyncMock(return_value=dict.fromkeys("abc", "1")))
-    monkeypatch.setattr(node_versions, "outdated", lambda _: ["apiserver"])
+    monkeypatch.setattr(node_versions, "outdated", lambda _: [] if fake.changed else ["apiserver"])
 
     def run(dry_run=False, yes=True, side_effect=lambda: None):
         def upgrade_this_node():
             assert PATH not in fake.objects
-            assert len(list(fake.layout.maintenance_backups.iterdir())) == 1
+            assert list(fake.layout.maintenance_backups.iterdir())
             fake.changed.append("a, by the command")
             side_effect()
 
@@ -65,6 +66,19 @@ def test_no_other_node_follows_if_the_first_breaks_a_workload(fake, upgrade_all)
     upgrade_all(side_effect=lambda: objects.set_ready(fake.objects[f"{PODS}/web-1"], False))
     assert (fake.changed, fake.status["phase"]) == (["a, by the command"], "Failed")
     assert "stopped at node a" in fake.status["message"]
+
+
+def test_a_retry_compares_with_the_health_before_the_first_attempt(fake, upgrade_all):
+    def break_a_workload_and_log_out():
+        objects.set_ready(fake.objects[f"{PODS}/web-1"], False)
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        upgrade_all(side_effect=break_a_workload_and_log_out)
+    upgrade_all()
+    assert (set(fake.changed), fake.status["phase"]) == ({"a, by the command"}, "Failed")
+    upgrade_all()  # its user was told, and goes on
+    assert fake.status["message"] == "upgraded to 2: b, c"
 
 
 @pytest.mark.parametrize(("package_format", "outdated"), [("deb", ["apiserver"]), (None, [])])

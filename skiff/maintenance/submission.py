@@ -44,6 +44,8 @@ POLL_SECONDS = 1.0
 #: How long beyond a step's timeout the command waits for any sign of a coordinator.
 SILENCE_SECONDS = 120.0
 RUNNING = f"another reboot, upgrade or reconfiguration is running; see {maintenance.SHOW_COMMAND}"
+#: Exists from the upgrade of a plan's `first_node` until the operation has a checkpoint.
+BASELINE_FILE = "upgrade-baseline.json"
 #: For the version of an unverified upgrade of this node, the result of `count_ready` before it.
 Baseline = dict[str, dict[str, int]]
 
@@ -95,7 +97,7 @@ def _must_be_first(layout: Layout, facts: HostFacts | str | None) -> bool:
 
 
 def _read_baseline(layout: Layout) -> Baseline:
-    file = layout.upgrade_baseline
+    file = layout.run / BASELINE_FILE
     return msgspec.json.decode(file.read_bytes(), type=Baseline) if file.exists() else {}
 
 
@@ -110,7 +112,7 @@ async def prepare_first_node(plan: Plan, cluster: Cluster) -> None:
         raise CommandError("\n  ".join(["no node was changed, because:", *obstacles]))
     if plan.spec.version not in _read_baseline(cluster.layout):
         baseline = {plan.spec.version: count_ready(await cluster_access.read_snapshot(cluster))}
-        write_private(cluster.layout.upgrade_baseline, msgspec.json.encode(baseline))
+        write_private(cluster.layout.run / BASELINE_FILE, msgspec.json.encode(baseline))
 
 
 async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) -> ClusterMaintenance:
@@ -140,7 +142,7 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
         first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=ready_before)
     await execution.save_checkpoint(operation, first)
     if plan.first_node:
-        cluster.layout.upgrade_baseline.unlink()
+        (cluster.layout.run / BASELINE_FILE).unlink()
     await operation.release()
     return operation.object
 

@@ -100,8 +100,6 @@ class Layout:
         self.next_supervisor = run / "next-supervisor.json"
         #: Exists until the last step of an upgrade, which comes after all components run the new version.
         self.upgrade_marker = run / "upgrade.part"
-        #: The workloads' Ready pods before `skiff upgrade --all` upgraded this node, until an operation has them.
-        self.upgrade_baseline = run / "upgrade-baseline.json"
         self.supervisor_pid, self.supervisor_socket = run / "supervisor.pid", run / "supervisor.sock"
         #: Exists while a restore is in progress.
         self.restore_staging = state / "restore.part"

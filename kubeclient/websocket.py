@@ -49,6 +49,7 @@ async def connect_websocket(
             additional_headers={**client.auth_headers(), _PROTOCOL_HEADER: ", ".join(protocols)},
             max_size=_MAX_MESSAGE,
             proxy=with_remote_dns(config.proxy),
+            open_timeout=client.read_timeout,  # as for any request: admission webhooks and the node may be slow
             compression=None,
             ping_timeout=None,  # pings and pongs queue behind data that a slow reader has not consumed
         ) as socket:

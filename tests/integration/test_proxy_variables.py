@@ -109,7 +109,7 @@ async def test_skiffctl_sends_requests_and_streams_through_a_socks_proxy(server,
         await transport.close()
         async with serve_websockets(greet, "127.0.0.1", 0) as streams:
             config.server = f"http://{HOST}:{streams.sockets[0].getsockname()[1]}"
-            client = Mock(refresh_credentials=AsyncMock(return_value=config), auth_headers=dict)
+            client = Mock(refresh_credentials=AsyncMock(return_value=config), auth_headers=dict, read_timeout=30)
             async with connect_websocket(client, "/exec", V5) as stream:
                 assert await stream.recv() == b"hello"
     assert proxy.hosts == [HOST, HOST]

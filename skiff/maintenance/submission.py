@@ -5,6 +5,7 @@ Functions raise CommandError, StatusError or TransportError.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -44,10 +45,8 @@ POLL_SECONDS = 1.0
 #: How long beyond a step's timeout the command waits for any sign of a coordinator.
 SILENCE_SECONDS = 120.0
 RUNNING = f"another reboot, upgrade or reconfiguration is running; see {maintenance.SHOW_COMMAND}"
-#: Exists from the upgrade of a plan's `first_node` until the operation has a checkpoint.
+#: Has the result of `count_ready` before the upgrade of a plan's `first_node`, until the operation has a checkpoint.
 BASELINE_FILE = "upgrade-baseline.json"
-#: For the version of an unverified upgrade of this node, the result of `count_ready` before it.
-Baseline = dict[str, dict[str, int]]
 
 
 async def find_current(cluster: Cluster) -> ClusterMaintenance | None:
@@ -93,16 +92,26 @@ def _must_be_first(layout: Layout, facts: HostFacts | str | None) -> bool:
     """
     if not isinstance(facts, HostFacts) or facts.format:
         return False
-    return facts.installed_version in _read_baseline(layout) or "apiserver" in node_versions.outdated(layout)
+    return _baseline_path(layout).exists() or "apiserver" in node_versions.outdated(layout)
 
 
-def _read_baseline(layout: Layout) -> Baseline:
-    file = layout.run / BASELINE_FILE
-    return msgspec.json.decode(file.read_bytes(), type=Baseline) if file.exists() else {}
+def _baseline_path(layout: Layout) -> Path:
+    return layout.maintenance_backups / BASELINE_FILE  # not in `run`, since users reboot after a failed upgrade
+
+
+def _read_baseline(layout: Layout) -> dict[str, int]:
+    file = _baseline_path(layout)
+    try:
+        return msgspec.json.decode(file.read_bytes(), type=dict[str, int]) if file.exists() else {}
+    except msgspec.DecodeError as error:
+        raise CommandError(f"{file} is damaged; check that your workloads are healthy, and delete it") from error
 
 
 async def prepare_first_node(plan: Plan, cluster: Cluster) -> None:
-    """Does what the operation does before any other node's turn. A retry keeps the first baseline."""
+    """Does what the operation does before any other node's turn.
+
+    A retry, also with another version, expects each workload's highest number of Ready pods before any attempt.
+    """
     cluster.report(await _back_up(plan, cluster))
     # The plan may have waited long for its confirmation.
     obstacles = (await read_plan(plan.spec, (), cluster)).obstacles
@@ -110,9 +119,9 @@ async def prepare_first_node(plan: Plan, cluster: Cluster) -> None:
         obstacles.append(RUNNING)
     if obstacles:
         raise CommandError("\n  ".join(["no node was changed, because:", *obstacles]))
-    if plan.spec.version not in _read_baseline(cluster.layout):
-        baseline = {plan.spec.version: count_ready(await cluster_access.read_snapshot(cluster))}
-        write_private(cluster.layout.run / BASELINE_FILE, msgspec.json.encode(baseline))
+    ready_now = count_ready(await cluster_access.read_snapshot(cluster))
+    baseline = Counter(_read_baseline(cluster.layout)) | Counter(ready_now)
+    write_private(_baseline_path(cluster.layout), msgspec.json.encode(dict(baseline)))
 
 
 async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) -> ClusterMaintenance:
@@ -138,11 +147,10 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
         raise CommandError(message) from error
     first = MaintenanceCheckpoint(uid=operation.object.metadata.uid, spec=plan.spec, since=cluster.clock.now())
     if plan.first_node:
-        ready_before = _read_baseline(cluster.layout)[plan.spec.version]
-        first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=ready_before)
+        first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=_read_baseline(cluster.layout))
     await execution.save_checkpoint(operation, first)
     if plan.first_node:
-        (cluster.layout.run / BASELINE_FILE).unlink()
+        _baseline_path(cluster.layout).unlink()
     await operation.release()
     return operation.object
 

@@ -1,6 +1,7 @@
 """`skiff upgrade --all` on node a, after `git pull` has replaced the files of the running components."""
 
 import asyncio
+import shutil
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -9,7 +10,7 @@ from apimachinery.errors import StatusError
 from contracts.maintenance import PATH, MaintenanceSpec
 from skiff.commands import maintenance
 from skiff.errors import CommandError
-from skiff.maintenance import maintenance_job
+from skiff.maintenance import maintenance_job, submission
 from skiff.maintenance.agent_service import HostFacts, NodeMaintenance
 from skiff.node.membership import node_versions
 from tests.unit.skiff.maintenance import objects
@@ -20,11 +21,12 @@ from tests.unit.skiff.maintenance.fake_cluster import PODS
 def upgrade_all(fake, monkeypatch):
     """Returns a function that runs the command. `fake.changed` gets the upgraded nodes."""
 
+    fake.installed = "2"
+
     def inspect(_agent, _type):
         running = "2" if any(name.startswith(fake._host) for name in fake.changed) else "1"
-        return HostFacts(
-            architecture="amd64", format=fake.format, installed_version="2", running_version=running, free_bytes=10**10
-        )
+        versions = {"installed_version": fake.installed, "running_version": running}
+        return HostFacts(architecture="amd64", format=fake.format, free_bytes=10**10, **versions)
 
     def upgrade_by_job(*_):
         fake.changed.append(fake._host)
@@ -68,17 +70,46 @@ def test_no_other_node_follows_if_the_first_breaks_a_workload(fake, upgrade_all)
     assert "stopped at node a" in fake.status["message"]
 
 
-def test_a_retry_compares_with_the_health_before_the_first_attempt(fake, upgrade_all):
+@pytest.mark.parametrize("meanwhile", ["nothing", "a reboot", "another pull"])
+def test_a_retry_compares_with_the_health_before_the_first_attempt(fake, upgrade_all, meanwhile):
     def break_a_workload_and_log_out():
         objects.set_ready(fake.objects[f"{PODS}/web-1"], False)
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
         upgrade_all(side_effect=break_a_workload_and_log_out)
+    if meanwhile == "a reboot":
+        shutil.rmtree(fake.layout.run, ignore_errors=True)
+    elif meanwhile == "another pull":
+        fake.installed = "3"
     upgrade_all()
     assert (set(fake.changed), fake.status["phase"]) == ({"a, by the command"}, "Failed")
+    assert "web to be Ready again" in fake.status["message"]
+    fake.installed = "2"
     upgrade_all()  # its user was told, and goes on
     assert fake.status["message"] == "upgraded to 2: b, c"
+
+
+def test_a_retry_also_watches_the_pods_that_have_become_ready_since_the_first_attempt(fake, upgrade_all):
+    objects.set_ready(fake.objects[f"{PODS}/web-1"], False)
+    with pytest.raises(KeyboardInterrupt):
+        upgrade_all(side_effect=Mock(side_effect=KeyboardInterrupt))
+    objects.set_ready(fake.objects[f"{PODS}/web-1"], True)
+    upgrade_all(side_effect=lambda: objects.set_ready(fake.objects[f"{PODS}/web-1"], False))
+    assert (set(fake.changed), fake.status["phase"]) == ({"a, by the command"}, "Failed")
+
+
+def test_a_damaged_record_of_the_first_attempt_is_named(fake, upgrade_all):
+    with pytest.raises(KeyboardInterrupt):
+        upgrade_all(side_effect=Mock(side_effect=KeyboardInterrupt))
+    [file] = fake.layout.state.rglob(submission.BASELINE_FILE)
+    file.write_bytes(b"\0" * 20)
+    with pytest.raises(CommandError, match=f"{file} is damaged"):
+        upgrade_all()
+    assert fake.changed == ["a, by the command"]
+    file.unlink()
+    upgrade_all()
+    assert fake.status["phase"] == "Succeeded"
 
 
 @pytest.mark.parametrize(("package_format", "outdated"), [("deb", ["apiserver"]), (None, [])])

@@ -21,6 +21,8 @@ from skiff.ctl.kustomize import build as build_kustomization
 from skiff.errors import CommandError
 
 _SUFFIXES = (".json", ".yaml", ".yml")
+#: How long a server of manifests may send nothing.
+_DOWNLOAD_PAUSE_SECONDS = 60.0
 
 
 def load(
@@ -81,7 +83,9 @@ def _download(url: str) -> bytes:
 
     content = bytearray()
     with (
-        httpx.Client(transport=BlockingProxyTransport(verify=system_context())) as client,
+        httpx.Client(
+            transport=BlockingProxyTransport(verify=system_context()), timeout=_DOWNLOAD_PAUSE_SECONDS
+        ) as client,
         client.stream("GET", url, follow_redirects=True) as response,
     ):
         if response.status_code != 200:

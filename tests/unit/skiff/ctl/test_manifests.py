@@ -6,6 +6,7 @@ import json
 import shutil
 from pathlib import Path
 
+import httpx
 import pytest
 
 from skiff.ctl.failures import ErrorCollector
@@ -61,3 +62,13 @@ def test_json_objects_may_follow_each_other(tmp_path: Path) -> None:
     file.write_text(text + '{"kind": ')
     with pytest.raises(CommandError, match="error parsing"):
         load([str(file)])
+
+
+def test_a_server_of_manifests_may_pause_for_a_minute(monkeypatch: pytest.MonkeyPatch) -> None:
+    def respond(_transport: object, request: httpx.Request) -> httpx.Response:
+        if min(request.extensions["timeout"].values()) < 60:
+            raise httpx.ReadTimeout("timed out")
+        return httpx.Response(200, json={"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "late"}})
+
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", respond)
+    assert [obj["metadata"]["name"] for _, obj in load(["http://127.0.0.1/app.json"])] == ["late"]

@@ -34,8 +34,10 @@ class CliRestClient(ExecAuthClient):
         self._flags = flags
         #: The warnings that the server has sent.
         self.warnings: set[str] = set()
-        if flags.request_timeout and flags.request_timeout != "0":
-            self.read_timeout = parse_seconds(flags.request_timeout)
+        seconds = parse_seconds(flags.request_timeout or "0")
+        #: The seconds of --request-timeout, or None without that flag. Zero or less is like no flag, as in kubectl.
+        self.requested_timeout = seconds if seconds > 0 else None
+        self.read_timeout = self.requested_timeout or self.read_timeout
 
     def _new_round_tripper(self, config: KubeConfig) -> RoundTripper:
         return super()._new_round_tripper(replace(config, verify_with_openssl=self._retired is None))

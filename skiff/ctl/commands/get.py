@@ -75,9 +75,8 @@ class _GetCommand:
 
             self.age = partial(ages.object_age, now=await time_at(self.session, self.revision))
         if options["watch"] or options["watch_only"]:
-            timeout = self.session.client.read_timeout if self.session.flags.request_timeout else None
             with suppress(TimeoutError):
-                async with asyncio.timeout(timeout):
+                async with asyncio.timeout(self.session.client.requested_timeout):
                     await self._watch(targets)
         elif self.accept != TABLE:
             await self._print_objects(targets)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import socket
@@ -47,6 +48,17 @@ def test_a_template_from_a_pipe_serves_all_objects(cluster: Cluster, capsys: pyt
     assert run(["label", "ns", "default", "kube-system", "a=b", f"-o=jsonpath-file=/dev/fd/{reader}"]) == 0
     os.close(reader)
     assert capsys.readouterr().out == "default kube-system "
+
+
+@pytest.mark.parametrize(("text", "seconds"), [("0", None), ("0s", None), ("0m0s", None), ("-1s", None), ("1m", 60)])
+def test_a_request_timeout_of_zero_is_like_none(cluster: Cluster, text: str, seconds: float | None) -> None:
+    assert run(["get", "namespace", "default", f"--request-timeout={text}"]) == 0
+    with (
+        mock.patch("skiff.ctl.commands.get._GetCommand._watch"),
+        mock.patch("skiff.ctl.commands.get.asyncio", wraps=asyncio) as library,
+    ):
+        assert run(["get", "configmaps", "--watch", f"--request-timeout={text}"]) == 0
+    library.timeout.assert_called_once_with(seconds)
 
 
 def test_apply_honors_overwrite_false(cluster: Cluster, tmp_path: Path) -> None:

@@ -79,6 +79,8 @@ async def read_plan(request: MaintenanceSpec, packages: Sequence[Package], clust
     if request.type == "Upgrade" and _must_be_first(cluster.layout, hosts.get(cluster.node_name)):
         control_plane = replace(control_plane, is_local_first=True)
     plan = make_plan(request, packages, control_plane, hosts, snapshot)
+    if plan.first_node and (file := _baseline_path(cluster.layout)).exists():
+        plan.lines.append(f"workloads must be as healthy as before an earlier attempt, unless you delete {file}")
     if request.type == "Upgrade":
         plan.lines += announcement.lines(await catalogue.upcoming(cluster.client))
     return plan
@@ -102,7 +104,9 @@ def _baseline_path(layout: Layout) -> Path:
 def _read_baseline(layout: Layout) -> dict[str, int]:
     file = _baseline_path(layout)
     try:
-        return msgspec.json.decode(file.read_bytes(), type=dict[str, int]) if file.exists() else {}
+        return msgspec.json.decode(file.read_bytes(), type=dict[str, int])
+    except FileNotFoundError as error:
+        raise CommandError(f"{file} is gone; check that your workloads are healthy, and run this again") from error
     except msgspec.DecodeError as error:
         raise CommandError(f"{file} is damaged; check that your workloads are healthy, and delete it") from error
 
@@ -119,13 +123,15 @@ async def prepare_first_node(plan: Plan, cluster: Cluster) -> None:
         obstacles.append(RUNNING)
     if obstacles:
         raise CommandError("\n  ".join(["no node was changed, because:", *obstacles]))
-    ready_now = count_ready(await cluster_access.read_snapshot(cluster))
-    baseline = Counter(_read_baseline(cluster.layout)) | Counter(ready_now)
+    baseline = Counter(count_ready(await cluster_access.read_snapshot(cluster)))
+    if _baseline_path(cluster.layout).exists():
+        baseline |= Counter(_read_baseline(cluster.layout))
     write_private(_baseline_path(cluster.layout), msgspec.json.encode(dict(baseline)))
 
 
 async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) -> ClusterMaintenance:
     """Starts an operation. If a node cannot be prepared, none is changed."""
+    ready_before = _read_baseline(cluster.layout) if plan.first_node else {}
     if (previous := await find_current(cluster)) and previous.status.phase.is_final:
         await _delete(cluster, previous)
     announced = {maintenance.ANNOUNCED_ANNOTATION: " ".join(default.name for default in catalogue.DEFAULTS)}
@@ -147,10 +153,10 @@ async def submit(plan: Plan, files: Mapping[Package, Path], cluster: Cluster) ->
         raise CommandError(message) from error
     first = MaintenanceCheckpoint(uid=operation.object.metadata.uid, spec=plan.spec, since=cluster.clock.now())
     if plan.first_node:
-        first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=_read_baseline(cluster.layout))
+        first = msgspec.structs.replace(first, step=Step.VERIFY, ready_before=ready_before)
     await execution.save_checkpoint(operation, first)
     if plan.first_node:
-        _baseline_path(cluster.layout).unlink()
+        _baseline_path(cluster.layout).unlink(missing_ok=True)
     await operation.release()
     return operation.object
 

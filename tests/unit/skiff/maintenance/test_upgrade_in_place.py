@@ -47,7 +47,7 @@ def upgrade_all(fake, monkeypatch):
     def run(dry_run=False, yes=True, side_effect=lambda: None):
         def upgrade_this_node():
             assert PATH not in fake.objects
-            assert list(fake.layout.maintenance_backups.iterdir())
+            assert list(fake.layout.maintenance_backups.glob("skiff-*.tar"))
             fake.changed.append("a, by the command")
             side_effect()
 
@@ -99,7 +99,7 @@ def test_a_retry_also_watches_the_pods_that_have_become_ready_since_the_first_at
     assert (set(fake.changed), fake.status["phase"]) == ({"a, by the command"}, "Failed")
 
 
-def test_a_damaged_record_of_the_first_attempt_is_named(fake, upgrade_all):
+def test_a_damaged_record_of_the_first_attempt_is_named(fake, upgrade_all, capsys):
     with pytest.raises(KeyboardInterrupt):
         upgrade_all(side_effect=Mock(side_effect=KeyboardInterrupt))
     [file] = fake.layout.state.rglob(submission.BASELINE_FILE)
@@ -107,9 +107,16 @@ def test_a_damaged_record_of_the_first_attempt_is_named(fake, upgrade_all):
     with pytest.raises(CommandError, match=f"{file} is damaged"):
         upgrade_all()
     assert fake.changed == ["a, by the command"]
+    assert f"before an earlier attempt, unless you delete {file}" in capsys.readouterr().out
     file.unlink()
     upgrade_all()
     assert fake.status["phase"] == "Succeeded"
+
+
+def test_no_other_node_follows_if_the_record_is_deleted_during_the_first_upgrade(fake, upgrade_all):
+    with pytest.raises(CommandError, match="is gone; check that your workloads are healthy"):
+        upgrade_all(side_effect=lambda: shutil.rmtree(fake.layout.maintenance_backups))
+    assert (fake.changed, PATH in fake.objects) == (["a, by the command"], False)
 
 
 @pytest.mark.parametrize(("package_format", "outdated"), [("deb", ["apiserver"]), (None, [])])

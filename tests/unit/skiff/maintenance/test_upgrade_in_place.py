@@ -129,7 +129,9 @@ def test_otherwise_this_node_is_the_last(fake, upgrade_all, monkeypatch, package
 
 def test_a_dry_run_changes_nothing(fake, upgrade_all, capsys):
     upgrade_all(dry_run=True)
-    assert "a (control plane): upgrade to 2\n    its files were replaced" in capsys.readouterr().out
+    plan = capsys.readouterr().out
+    assert "a (control plane): upgrade to 2\n    its files were replaced" in plan
+    assert "earlier attempt" not in plan
     assert fake.changed == []
 
 

@@ -387,7 +387,7 @@ class BackupMachine(RuleBasedStateMachine):
         recorded = self.recorded_replicas() - self.forgotten_replicas
         is_undated = self.last_step > 0 and any(c.kind == "replica" and c.name not in recorded for c in eligible)
         # A restored datastore can name a removed backup, and the record of its removal can be in one that was lost.
-        vanished = set(re.findall(r"backup (\w+) of \S+ \([^)]*it has vanished", str(error)))
+        vanished = set(re.findall(r"backup (\w+) (?:of \S+ \([^)]*|is missing: )it has vanished", str(error)))
         seems_lost = self.has_losses and bool(vanished - {backup.id for backup in self.missed()})
         assert is_unproven or is_undated or seems_lost or model.is_doubtful(eligible), (
             f"refused a plain choice among {eligible}: {error}"

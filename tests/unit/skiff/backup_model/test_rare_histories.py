@@ -103,6 +103,17 @@ HISTORIES = {
         methodcaller("delete_backup", pick=1),
         methodcaller("leave_idle", "nas", set()),
     ],
+    "the record of an expiry is lost after a restore": [
+        methodcaller("back_up", "offsite", True, {}),
+        methodcaller("edit_schedule", "nas", Policy(2), is_confirmed=True),
+        methodcaller("delete_or_recreate_claim", CLAIM, new_node=None),
+        methodcaller("empty_trash"),
+        BACK_UP,
+        BACK_UP,
+        BACK_UP,
+        RESTORE_DATASTORE,
+        methodcaller("lose_backup", pick=0),
+    ],
     "retention lowered while backups are torn": [
         methodcaller("edit_schedule", "nas", Policy(1), is_confirmed=False),
         methodcaller("back_up", "nas", True, {CLAIM: "inconsistent"}),

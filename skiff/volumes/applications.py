@@ -6,6 +6,7 @@ belong to the node, and so to no application.
 
 import posixpath
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -137,6 +138,8 @@ class NodeContents:
     scheduled: Sequence[HostPath] = ()
     #: This node's directories in its last backup, which a schedule may have lost since.
     saved: Sequence[HostPath] = ()
+    #: The network shares whose users can move separately; see `with_shares`.
+    shares: Sequence[Directory] = ()
 
     @classmethod
     async def read(cls, cluster: Cluster, node: str) -> "NodeContents":
@@ -169,8 +172,30 @@ class NodeContents:
                     return False
         return True
 
+    async def with_shares(self, cluster: Cluster, destination: str = "") -> "NodeContents":
+        """Finds the network shares that several workloads use, and that `destination`, or else any Ready node, has.
+
+        A directory that cannot be checked is not among them, nor one whose PersistentVolume names only this node.
+        """
+        workloads = (workload for workload in self.workloads if not workload.belongs_to_node)
+        users = Counter(found.name for workload in workloads for found in self._directories_of(workload))
+        others = [name for name, node in self.nodes.items() if name != self.node and is_ready(node)]
+        shares = []
+        for directory in self.directories:
+            if users[directory.name] < 2 or self._static_volumes_in([directory]):
+                continue
+            for name in [destination] if destination else others:
+                with suppress(CommandError, OSError):
+                    if await self.is_shared(cluster, directory.location, name):
+                        shares.append(directory)
+                        break
+        return replace(self, shares=shares)
+
     def applications(self) -> list[Application]:
-        """Returns one for each group of volumes and each directory, unless a workload connects several."""
+        """Returns one for each group of volumes and each directory, unless a workload connects several.
+
+        Each of `shares` is in the applications of all its users, and does not connect them.
+        """
         workloads = [workload for workload in self.workloads if not workload.belongs_to_node]
         needs = [self._directories_of(workload) for workload in workloads]
         group_of = {str(v.claim): index for index, group in enumerate(self.groups) for v in group if v.is_bound}
@@ -178,11 +203,12 @@ class NodeContents:
         links = [{("group", index)} for index in range(len(self.groups))]
         for index, directory in enumerate(self.directories):
             inner = [i for i, other in enumerate(self.directories) if directory.location.contains(other.location.path)]
-            if directory not in self.node_directories:
+            if directory not in self.node_directories and directory not in self.shares:
                 links.append({("directory", each) for each in (index, *inner)})
         for index, workload in enumerate(workloads):
             if needs[index] or (self._is_tied(workload) and workload.claims(self.volume_nodes)):
-                uses[index] |= {("workload", index), *(("directory", self.directories.index(d)) for d in needs[index])}
+                own = (self.directories.index(directory) for directory in needs[index] if directory not in self.shares)
+                uses[index] |= {("workload", index), *(("directory", each) for each in own)}
                 links.append(uses[index])
         return [
             self._application(part, [workload for workload, used in zip(workloads, uses, strict=True) if used & part])
@@ -270,9 +296,18 @@ class NodeContents:
         present = (other for other in self.workloads if not other.belongs_to_node and self._is_here(other))
         return not any(self._mounts(other, directory) for other in present)
 
+    def _static_volumes_in(self, directories: Sequence[Directory]) -> list[Obj]:
+        return [
+            volume
+            for volume in self.static_volumes.values()
+            if coverage.only_node(volume) == self.node
+            if any(found.contains(coverage.host_path_of(volume)) for found in directories)
+        ]
+
     def _application(self, part: set[tuple[str, int]], workloads: Sequence[Workload]) -> Application:
         groups = [group for index, group in enumerate(self.groups) if ("group", index) in part]
-        directories = [found for index, found in enumerate(self.directories) if ("directory", index) in part]
+        shares = [found for found in self.shares if any(found in self._directories_of(w) for w in workloads)]
+        directories = [d for index, d in enumerate(self.directories) if ("directory", index) in part or d in shares]
         selecting = [w for w in workloads if self._is_tied(w) or not self._has_volume_here(w)]
         elsewhere = [self.volume_nodes[claim] for w in selecting for claim in sorted(w.claims(self.volume_nodes))]
         elsewhere += [name for workload in selecting for name in sorted(workload.nodes)]
@@ -285,12 +320,7 @@ class NodeContents:
             workloads=workloads,
             groups=groups,
             directories=directories,
-            static_volumes=[
-                volume
-                for volume in self.static_volumes.values()
-                if coverage.only_node(volume) == self.node
-                if any(found.contains(coverage.host_path_of(volume)) for found in directories)
-            ],
+            static_volumes=self._static_volumes_in(directories),
             selecting=selecting,
             new_node=next((name for name in elsewhere if name != self.node and is_ready(self.nodes.get(name))), ""),
             is_present=bool(groups) or any(map(self._is_here, workloads)),

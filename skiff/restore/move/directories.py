@@ -81,6 +81,8 @@ class DirectoryPlanner:
                     step = DirectoryStep(directory, row.with_result(Action.LEAVE, note=note))
                 elif self.options.backups:
                     step = await self._plan_saved(self.options.backups, directory, row)
+                elif directory in self.contents.shares:  # its other users would go on with the original
+                    step = DirectoryStep(directory, row.missing(f"node {self.destination} lacks this network share"))
                 else:
                     step = await self._plan_present(directory, row)
             except (CommandError, OSError) as error:

@@ -160,17 +160,18 @@ class MovePlan:
 
 
 def outcome_of(rows: Sequence[Row], problems: Sequence[str]) -> Outcome:
-    """Takes the reasons that have several lines, such as a list of copies, out of the table."""
+    """Takes repeated rows, and the reasons that have several lines, such as a list of copies, out of the table."""
     long = [row for row in rows if "\n" in row.problem]
     reasons = [row.problem.removeprefix(NOT_RESTORED) for row in long]
     rows = [row.missing("see below") if row in long else row for row in rows]
-    return Outcome(tuple(rows), tuple(dict.fromkeys([*reasons, *problems])))
+    return Outcome(tuple(dict.fromkeys(rows)), tuple(dict.fromkeys([*reasons, *problems])))
 
 
 async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
     contents = await NodeContents.read(cluster, options.node)
     if options.backups:
         contents = replace(contents, saved=await _saved_directories(cluster, options, options.backups, contents))
+    contents = await contents.with_shares(cluster, options.destination)
     found, staying = _select(options, contents)
     local = LocalImages(cluster, options, contents)
     await local.survey([workload for application in found for workload in application.workloads])

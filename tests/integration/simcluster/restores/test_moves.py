@@ -341,6 +341,56 @@ def test_a_read_only_directory_without_a_backup_is_not_left_behind(
     assert (home.running_on(), home.file(home.new).read_text()) == ([home.new], "present")
 
 
+def share_with_a_neighbour(home: Home, patch: pytest.MonkeyPatch, *own_paths: str) -> None:
+    """Makes PATH a network share without a backup, which the Deployment `neighbour` on the old node mounts too."""
+    paths = {f"v{index}": path for index, path in enumerate((PATH, *own_paths))}
+    mounts = [{"name": name, "mountPath": f"/{name}"} for name in paths]
+    pod = {
+        "volumes": [{"name": name, "hostPath": {"path": path}} for name, path in paths.items()],
+        "containers": [{"name": "a", "image": "skiff.local/toolbox", "volumeMounts": mounts}],
+    }
+    home.cluster.apply(workload("Deployment", "neighbour:1", "", pod))
+    home.site.directories.clear()
+    home.deploy()
+    unschedule(home)
+    home.file(home.new).parent.mkdir(parents=True)
+    home.file(home.new).write_text("present")
+    patch.setattr(host_paths.mount_table, "filesystem_type", lambda path, _: "nfs4" if PATH in path else "ext4")
+
+
+@pytest.mark.parametrize("command", ["failover", "migrate"])
+def test_a_network_share_does_not_tie_its_users_together(
+    home: Home, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    share_with_a_neighbour(home, monkeypatch, "/srv/own")
+    for node in (home.old, home.new):  # the neighbour can neither be copied nor restored
+        (directory := home.file(node).parents[1] / "own").mkdir()
+        (directory / "file").write_text(node)
+    if command == "failover":
+        home.lose_node()
+    output = home.run(command, code=3)
+    home.cluster.wait_until_idle()
+    arrived = [pod for pod in home.cluster.list("pods") if pod["spec"].get("nodeName") == home.new]
+    assert [pod["metadata"]["labels"]["app"] for pod in arrived] == ["wiki"]
+    assert output.count("has a network share there") == 1
+
+
+def test_the_removal_of_a_node_holds_only_the_users_of_its_own_directories(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    share_with_a_neighbour(home, monkeypatch, "/srv/own")
+    lines = operations.run(home.site.layout, print, lambda api: _hold_applications(api, home.old))
+    assert [line.split()[0] for line in lines] == ["deployments/neighbour"]
+
+
+def test_a_network_share_is_not_copied_for_one_of_its_users(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
+    share_with_a_neighbour(home, monkeypatch)
+    [third] = home.cluster.add_nodes(1)
+    home.site.call(lambda client: client.patch(f"/api/v1/nodes/{home.new}", {"spec": {"unschedulable": True}}))
+    assert f"node {third} lacks this network share" in home.run("migrate", code=3)
+    assert (home.running_on(), home.file(third).exists()) == ([home.old, home.old], False)
+
+
 def test_the_reader_of_a_parent_follows_a_directory(home: Home) -> None:
     home.deploy(path="/srv", read_only=True)
     unschedule(home, {"node": home.old, "path": PATH}, {"node": home.old, "path": "/srv", "exclude": True})

@@ -163,7 +163,6 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
 async def _hold_applications(cluster: Cluster, name: str) -> list[str]:
     """Keeps a node's applications from starting elsewhere without their host directories. Returns what waits."""
     contents, lines = await NodeContents.read(cluster, name), list[str]()
-    contents = await contents.with_shares(cluster)
     advice = how_to_rescue("", name, False)
     for application in (each for each in contents.applications() if each.directories):
         if await _has_only_shares(cluster, contents, application):

@@ -6,7 +6,6 @@ belong to the node, and so to no application.
 
 import posixpath
 import re
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -138,7 +137,7 @@ class NodeContents:
     scheduled: Sequence[HostPath] = ()
     #: This node's directories in its last backup, which a schedule may have lost since.
     saved: Sequence[HostPath] = ()
-    #: The network shares whose users can move separately; see `with_shares`.
+    #: The network shares that do not connect their users; see `with_shares_of`.
     shares: Sequence[Directory] = ()
 
     @classmethod
@@ -159,37 +158,30 @@ class NodeContents:
     def is_backed_up(self, location: HostPath) -> bool:
         return any(str(entry) == str(location) and not entry.exclude for entry in (*self.scheduled, *self.saved))
 
+    async def is_on_share(self, cluster: Cluster, location: HostPath, node: str) -> bool:
+        """Returns whether a directory has no backup, and is a network share on a node. Raises CommandError."""
+        if self.is_backed_up(location):
+            return False
+        async with cluster.agent(node, self.nodes.get(node)) as agent:
+            return await agent.call(NodeBackups.is_on_share, location)
+
     async def is_shared(self, cluster: Cluster, location: HostPath, destination: str) -> bool:
         """Returns whether a directory without a backup is a network share on `destination`, and here if Ready.
 
         Raises CommandError.
         """
-        if self.is_backed_up(location) or not destination:
+        if not (destination and await self.is_on_share(cluster, location, destination)):
             return False
-        for node in (destination, self.node) if is_ready(self.nodes.get(self.node)) else (destination,):
-            async with cluster.agent(node, self.nodes.get(node)) as agent:
-                if not await agent.call(NodeBackups.is_on_share, location):
-                    return False
-        return True
+        return not is_ready(self.nodes.get(self.node)) or await self.is_on_share(cluster, location, self.node)
 
-    async def with_shares(self, cluster: Cluster, destination: str = "") -> "NodeContents":
-        """Finds the network shares that several workloads use, and that `destination`, or else any Ready node, has.
+    async def with_shares_of(self, cluster: Cluster, application: Application) -> "NodeContents":
+        """Finds an application's network shares on this running node, so that its workloads can move separately.
 
-        A directory that cannot be checked is not among them, nor one whose PersistentVolume names only this node.
+        A share with a PersistentVolume that names only this node still connects them. Raises CommandError.
         """
-        workloads = (workload for workload in self.workloads if not workload.belongs_to_node)
-        users = Counter(found.name for workload in workloads for found in self._directories_of(workload))
-        others = [name for name, node in self.nodes.items() if name != self.node and is_ready(node)]
-        shares = []
-        for directory in self.directories:
-            if users[directory.name] < 2 or self._static_volumes_in([directory]):
-                continue
-            for name in [destination] if destination else others:
-                with suppress(CommandError, OSError):
-                    if await self.is_shared(cluster, directory.location, name):
-                        shares.append(directory)
-                        break
-        return replace(self, shares=shares)
+        directories = application.directories if len(application.workloads) > 1 else ()
+        free = (directory for directory in directories if not self._static_volumes_in([directory]))
+        return replace(self, shares=[d for d in free if await self.is_on_share(cluster, d.location, self.node)])
 
     def applications(self) -> list[Application]:
         """Returns one for each group of volumes and each directory, unless a workload connects several.

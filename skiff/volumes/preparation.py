@@ -127,10 +127,7 @@ class Preparation:
 
     async def _check_no_directories(self, restored_on: Agent | None = None) -> None:
         """Fails if the pods would leave host directories behind, other than those that were restored on a node."""
-        replica = self._volumes[0].record.replica
-        destination = self._spec.destination or (replica.node if replica else "")
         contents = await NodeContents.read(self._cluster, self._source)
-        contents = await contents.with_shares(self._cluster, destination)
         for application in contents.applications():
             if not any(volume.name in self._requests for volume in application.volumes):
                 continue
@@ -139,6 +136,8 @@ class Preparation:
                     continue
                 if restored_on and await restored_on.call(NodeBackups.origin_of, location.path) == self._source:
                     continue
+                replica = self._volumes[0].record.replica
+                destination = self._spec.destination or (replica.node if replica else "")
                 if await contents.is_shared(self._cluster, location, destination):
                     continue
                 command = self._failover_command

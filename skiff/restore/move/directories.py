@@ -81,8 +81,10 @@ class DirectoryPlanner:
                     step = DirectoryStep(directory, row.with_result(Action.LEAVE, note=note))
                 elif self.options.backups:
                     step = await self._plan_saved(self.options.backups, directory, row)
-                elif directory in self.contents.shares:  # its other users would go on with the original
-                    step = DirectoryStep(directory, row.missing(f"node {self.destination} lacks this network share"))
+                elif await self.contents.is_on_share(self.cluster, directory.location, self.options.node):
+                    # Its other users would go on with the original.
+                    reason = f"node {self.destination} lacks this network share; mount it there, and repeat this"
+                    step = DirectoryStep(directory, row.missing(f"{reason}. {self.options.how_to_skip(row.label)}"))
                 else:
                     step = await self._plan_present(directory, row)
             except (CommandError, OSError) as error:

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from apimachinery import Obj
 from contracts import volume_records
 from contracts.backup_manifests import ID_LENGTH
 from contracts.storage_operations import HostPath
@@ -51,6 +52,14 @@ class Move:
     @property
     def is_possible(self) -> bool:
         return not (self.obstacle or self.lacking)
+
+    def arriving_pods(self) -> list[Obj]:
+        """Returns its pods as they will be on the destination, if that is known."""
+        if not (self.is_possible and self.destination):
+            return []
+        pods = (pod for workload in self.application.workloads for pod in workload.active_pods)
+        lasting = (pod for pod in pods if not pod["metadata"].get("deletionTimestamp"))
+        return [pod | {"spec": pod["spec"] | {"nodeName": self.destination}} for pod in lasting]
 
     def rows(self) -> list[Row]:
         """Returns the result for its volumes and directories, unless something fails."""
@@ -160,19 +169,21 @@ class MovePlan:
 
 
 def outcome_of(rows: Sequence[Row], problems: Sequence[str]) -> Outcome:
-    """Takes repeated rows, and the reasons that have several lines, such as a list of copies, out of the table."""
+    """Takes the reasons that have several lines, such as a list of copies, out of the table."""
     long = [row for row in rows if "\n" in row.problem]
     reasons = [row.problem.removeprefix(NOT_RESTORED) for row in long]
     rows = [row.missing("see below") if row in long else row for row in rows]
-    return Outcome(tuple(dict.fromkeys(rows)), tuple(dict.fromkeys([*reasons, *problems])))
+    return Outcome(tuple(rows), tuple(dict.fromkeys([*reasons, *problems])))
 
 
 async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
     contents = await NodeContents.read(cluster, options.node)
     if options.backups:
         contents = replace(contents, saved=await _saved_directories(cluster, options, options.backups, contents))
-    contents = await contents.with_shares(cluster, options.destination)
     found, staying = _select(options, contents)
+    if options.volume and is_ready(contents.nodes.get(options.node)):
+        contents = await contents.with_shares_of(cluster, found[0])
+        found, staying = _select(options, contents)
     local = LocalImages(cluster, options, contents)
     await local.survey([workload for application in found for workload in application.workloads])
     if not (found or staying or local.names or options.node in contents.nodes):
@@ -181,8 +192,9 @@ async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
     # Replicas get their room first, since a backup can go to any node.
     for application in sorted(found, key=lambda each: not any(volume.record.replica for volume in each.volumes)):
         earlier = [recovery for move in moves if move.is_possible for recovery in move.recoveries]
+        arriving = [pod for move in moves for pod in move.arriving_pods()]
         try:
-            moves.append(await _Planner(cluster, options, contents, application, earlier).plan())
+            moves.append(await _Planner(cluster, options, contents, application, earlier, arriving).plan())
         except CommandError as error:
             moves.append(Move(application, obstacle=str(error)))
     plan = MovePlan(options, contents, local, moves, staying)
@@ -275,6 +287,8 @@ class _Planner:
     contents: NodeContents
     application: Application
     earlier: Sequence[Recovery]
+    #: The pods of the moves that were planned before, on their destinations.
+    arriving: Sequence[Obj]
 
     async def plan(self) -> Move:
         application, options = self.application, self.options
@@ -306,6 +320,9 @@ class _Planner:
             return [self.options.destination]
         # One PVC's migration leaves the owner's choice of a node alone.
         placement = await Placement.read(self.cluster, application.volumes, None, application, not self.options.volume)
+        uids = {pod["metadata"]["uid"] for pod in self.arriving}
+        others = [pod for pod in placement.others if pod["metadata"]["uid"] not in uids]
+        placement = replace(placement, others=[*others, *self.arriving])
         return placement.candidates(self.options.destination or application.new_node)
 
     async def _plan_on(self, node: str) -> Move:

@@ -34,12 +34,14 @@ from skiff.operations import cluster as operations
 from skiff.repository.repository import Backups
 from skiff.restore.files import host_directories
 from skiff.restore.files.host_path_restore import Request
+from skiff.restore.move import plan
 from skiff.restore.move.agent_service import NodeMoves
+from skiff.restore.move.options import MoveOptions
 from skiff.testing import ClusterFactory
 from skiff.volumes import node_loss, volume_data
 from skiff.volumes.agent import rsync
 from skiff.volumes.applications import NodeContents, Workload
-from tests.support.simulated_backups import Site, obj, workload
+from tests.support.simulated_backups import Site, claim, obj, workload
 from tests.support.storage_agents import StorageHost
 
 pytestmark = pytest.mark.slow
@@ -341,54 +343,52 @@ def test_a_read_only_directory_without_a_backup_is_not_left_behind(
     assert (home.running_on(), home.file(home.new).read_text()) == ([home.new], "present")
 
 
-def share_with_a_neighbour(home: Home, patch: pytest.MonkeyPatch, *own_paths: str) -> None:
-    """Makes PATH a network share without a backup, which the Deployment `neighbour` on the old node mounts too."""
-    paths = {f"v{index}": path for index, path in enumerate((PATH, *own_paths))}
-    mounts = [{"name": name, "mountPath": f"/{name}"} for name in paths]
-    pod = {
-        "volumes": [{"name": name, "hostPath": {"path": path}} for name, path in paths.items()],
-        "containers": [{"name": "a", "image": "skiff.local/toolbox", "volumeMounts": mounts}],
-    }
-    home.cluster.apply(workload("Deployment", "neighbour:1", "", pod))
+def test_a_network_share_is_not_copied_to_a_local_disk(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
     home.site.directories.clear()
     home.deploy()
     unschedule(home)
-    home.file(home.new).parent.mkdir(parents=True)
-    home.file(home.new).write_text("present")
-    patch.setattr(host_paths.mount_table, "filesystem_type", lambda path, _: "nfs4" if PATH in path else "ext4")
+    monkeypatch.setattr(host_paths.mount_table, "filesystem_type", lambda *_: "nfs4")
+    for flags in ((), (f"--to={home.new}",)):
+        assert f"node {home.new} lacks this network share" in home.run("migrate", *flags, code=3)
+        assert (home.running_on(), home.file(home.new).exists()) == ([home.old], False)
 
 
-@pytest.mark.parametrize("command", ["failover", "migrate"])
-def test_a_network_share_does_not_tie_its_users_together(
-    home: Home, monkeypatch: pytest.MonkeyPatch, command: str
+def mounting(path: str, **container: Any) -> Obj:
+    container |= {"name": "a", "image": "skiff.local/toolbox", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    return {"volumes": [{"name": "v", "hostPath": {"path": path}}], "containers": [container]}
+
+
+@pytest.mark.parametrize(("filesystem", "moving"), [("nfs4", ["web"]), ("ext4", ["web", "wiki"])])
+def test_the_migration_of_a_pvc_leaves_the_other_users_of_a_share(
+    home: Home, monkeypatch: pytest.MonkeyPatch, filesystem: str, moving: list[str]
 ) -> None:
-    share_with_a_neighbour(home, monkeypatch, "/srv/own")
-    for node in (home.old, home.new):  # the neighbour can neither be copied nor restored
-        (directory := home.file(node).parents[1] / "own").mkdir()
-        (directory / "file").write_text(node)
-    if command == "failover":
-        home.lose_node()
-    output = home.run(command, code=3)
-    home.cluster.wait_until_idle()
-    arrived = [pod for pod in home.cluster.list("pods") if pod["spec"].get("nodeName") == home.new]
-    assert [pod["metadata"]["labels"]["app"] for pod in arrived] == ["wiki"]
-    assert output.count("has a network share there") == 1
+    pod = mounting(PATH)
+    pod["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data"}})
+    home.cluster.apply(claim(), workload("Deployment", "web:1", "", pod))
+    home.site.directories.clear()
+    home.deploy()
+    unschedule(home)
+    monkeypatch.setattr(host_paths.mount_table, "filesystem_type", lambda *_: filesystem)
+
+    async def make_plan(api: operations.Cluster) -> plan.MovePlan:
+        return await plan.make(api, MoveOptions(node=home.old, volume=(await api.volume_of("shop/data")).name))
+
+    [move] = operations.run(home.site.layout, print, make_plan).moves
+    assert sorted(found.body["metadata"]["name"] for found in move.application.workloads) == moving
+    assert [directory.location.path for directory in move.application.directories] == [PATH]
 
 
-def test_the_removal_of_a_node_holds_only_the_users_of_its_own_directories(
-    home: Home, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    share_with_a_neighbour(home, monkeypatch, "/srv/own")
-    lines = operations.run(home.site.layout, print, lambda api: _hold_applications(api, home.old))
-    assert [line.split()[0] for line in lines] == ["deployments/neighbour"]
-
-
-def test_a_network_share_is_not_copied_for_one_of_its_users(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
-    share_with_a_neighbour(home, monkeypatch)
-    [third] = home.cluster.add_nodes(1)
-    home.site.call(lambda client: client.patch(f"/api/v1/nodes/{home.new}", {"spec": {"unschedulable": True}}))
-    assert f"node {third} lacks this network share" in home.run("migrate", code=3)
-    assert (home.running_on(), home.file(third).exists()) == ([home.old, home.old], False)
+def test_an_application_is_not_stopped_if_an_earlier_one_takes_its_room(home: Home) -> None:
+    cpu = int(home.site.get(f"node/{home.old}")["status"]["allocatable"]["cpu"])
+    large = {"requests": {"cpu": f"{cpu * 400}m"}}
+    for name in ("first", "second"):
+        (home.file(home.old).parents[1] / name).mkdir()
+        home.cluster.apply(workload("Deployment", f"{name}:1", "", mounting(f"/srv/{name}", resources=large)))
+    home.deploy()
+    filler = {"nodeName": home.new, "containers": [{"name": "a", "image": "a", "resources": large}]}
+    home.cluster.apply(workload("Pod", "filler:1", "", filler))
+    assert "Insufficient cpu" in home.run("migrate", code=3)
+    assert sorted(home.running_on()) == sorted([home.old, home.new, home.new, home.new])
 
 
 def test_the_reader_of_a_parent_follows_a_directory(home: Home) -> None:

@@ -174,13 +174,16 @@ class NodeContents:
             return False
         return not is_ready(self.nodes.get(self.node)) or await self.is_on_share(cluster, location, self.node)
 
-    async def with_shares_of(self, cluster: Cluster, application: Application) -> "NodeContents":
+    async def with_shares_of(
+        self, cluster: Cluster, application: Application, skipped: Collection[str]
+    ) -> "NodeContents":
         """Finds an application's network shares on this running node, so that its workloads can move separately.
 
-        A share with a PersistentVolume that names only this node still connects them. Raises CommandError.
+        A share with a PersistentVolume that names only this node still connects them, and so does one whose label is
+        in `skipped`, since it may not respond. Raises CommandError.
         """
         directories = application.directories if len(application.workloads) > 1 else ()
-        free = (directory for directory in directories if not self._static_volumes_in([directory]))
+        free = (d for d in directories if str(d.location) not in skipped and not self._static_volumes_in([d]))
         return replace(self, shares=[d for d in free if await self.is_on_share(cluster, d.location, self.node)])
 
     def applications(self) -> list[Application]:

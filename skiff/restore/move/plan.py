@@ -53,14 +53,6 @@ class Move:
     def is_possible(self) -> bool:
         return not (self.obstacle or self.lacking)
 
-    def arriving_pods(self) -> list[Obj]:
-        """Returns its pods as they will be on the destination, if that is known."""
-        if not (self.is_possible and self.destination):
-            return []
-        pods = (pod for workload in self.application.workloads for pod in workload.active_pods)
-        lasting = (pod for pod in pods if not pod["metadata"].get("deletionTimestamp"))
-        return [pod | {"spec": pod["spec"] | {"nodeName": self.destination}} for pod in lasting]
-
     def rows(self) -> list[Row]:
         """Returns the result for its volumes and directories, unless something fails."""
         if not self.is_possible:
@@ -182,21 +174,22 @@ async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
         contents = replace(contents, saved=await _saved_directories(cluster, options, options.backups, contents))
     found, staying = _select(options, contents)
     if options.volume and is_ready(contents.nodes.get(options.node)):
-        contents = await contents.with_shares_of(cluster, found[0])
+        contents = await contents.with_shares_of(cluster, found[0], options.skipped)
         found, staying = _select(options, contents)
     local = LocalImages(cluster, options, contents)
     await local.survey([workload for application in found for workload in application.workloads])
     if not (found or staying or local.names or options.node in contents.nodes):
         raise CommandError(f"{options.node} is not a node of this cluster, and has no data; see `skiff volumes status`")
-    moves: list[Move] = []
+    moves, arriving = list[Move](), list[Obj]()
     # Replicas get their room first, since a backup can go to any node.
     for application in sorted(found, key=lambda each: not any(volume.record.replica for volume in each.volumes)):
         earlier = [recovery for move in moves if move.is_possible for recovery in move.recoveries]
-        arriving = [pod for move in moves for pod in move.arriving_pods()]
         try:
             moves.append(await _Planner(cluster, options, contents, application, earlier, arriving).plan())
         except CommandError as error:
             moves.append(Move(application, obstacle=str(error)))
+        if not options.backups:  # a migration must not stop pods for a node that is full by then
+            arriving += await _arriving_pods(cluster, moves[-1])
     plan = MovePlan(options, contents, local, moves, staying)
     if not options.backups:
         return plan
@@ -204,6 +197,14 @@ async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
     for move in (move for move in moves if move.is_possible):
         rows |= await local.plan(images.used_by(move.application.workloads), move.destination)
     return replace(plan, image_rows=list(rows.values()))
+
+
+async def _arriving_pods(cluster: Cluster, move: Move) -> list[Obj]:
+    """Returns the pods of a move as they will be on its destination, if that is known."""
+    if not (move.is_possible and move.destination):
+        return []
+    placement = await Placement.read(cluster, move.application.volumes, None, move.application)
+    return [pod | {"spec": pod["spec"] | {"nodeName": move.destination}} for pod in placement.moving]
 
 
 async def for_restore(cluster: Cluster, request: RestoreRequest) -> MovePlan | None:
@@ -287,7 +288,7 @@ class _Planner:
     contents: NodeContents
     application: Application
     earlier: Sequence[Recovery]
-    #: The pods of the moves that were planned before, on their destinations.
+    #: The pods of the migrations that were planned before, on their destinations.
     arriving: Sequence[Obj]
 
     async def plan(self) -> Move:

@@ -6,9 +6,12 @@ from tests.chaos.promises.verdicts import job_violations, rollout_violations
 
 
 def rollout_events(steps, max_unavailable):
-    """A number sets `replicas`. `+a` creates a pod, `a` makes it ready, `!a` unready, and `-a` deletes it."""
+    """A number sets `replicas`. `+a` creates a pod, `a` makes it ready, `!a` unready, and `-a` deletes it.
+
+    A pod with a capital letter has an old version.
+    """
     for revision, step in enumerate(steps.split(), 1):
-        labels = {"app": "web", "version": "1"}
+        labels = {"app": "web", "version": "0" if step.isupper() else "1"}
         metadata = {"name": step[-1], "labels": labels, "resourceVersion": str(revision), "generation": revision}
         if step.isdigit():
             strategy = {"rollingUpdate": {"maxUnavailable": max_unavailable}}
@@ -34,6 +37,8 @@ def rollout_events(steps, max_unavailable):
         ("3 +a +b +c a b c 1 -a -b -c", 0, ["web has 0 ready pods, and needs 1"]),
         ("2 +a +b a b 1 2 -a", 0, []),  # the deletion was decided for one replica
         ("1 +a a 3 +b +c b -a", 0, ["web has 1 ready pods, and needs 3"]),
+        ("1 +a a 3 +B B -B", 0, []),  # the deletion was decided while B was starting
+        ("1 +a a 3 +B B -B -a", 0, ["web has 0 ready pods, and needs 1"]),
     ],
 )
 def test_a_ready_pod_may_only_go_above_the_bound(steps, max_unavailable, expected):

@@ -32,7 +32,8 @@ class _Availability:
     """One Deployment's ready pods, and how many of them must stay.
 
     A lower bound applies at once. A higher one applies when a pod that was created after the change is ready, since
-    until then a deletion may be in flight that was right when it was decided.
+    until then a deletion may be in flight that was right when it was decided. That pod must have the current version,
+    since an old one that is still starting may already have been given up as unavailable.
     """
 
     bound: int = 0
@@ -41,6 +42,7 @@ class _Availability:
     newer_pods: set[str] = field(default_factory=set)
     serving: set[str] = field(default_factory=set)
     generation: int = 0
+    version: str = ""
     story: list[str] = field(default_factory=list)
 
     def on_deployment(self, deployment: Obj) -> None:
@@ -52,7 +54,7 @@ class _Availability:
             self.newer_pods.clear()
         self.bound_in_force = min(self.bound_in_force, self.bound)
         spec = deployment["spec"]
-        version = spec["template"]["metadata"]["labels"]["version"]
+        self.version = version = spec["template"]["metadata"]["labels"]["version"]
         self.story.append(f"{revision_of(deployment)}: {spec['replicas']} replicas of {version}, bound {self.bound}")
 
     def on_pod(self, event_type: str, pod: Obj) -> bool:
@@ -64,10 +66,10 @@ class _Availability:
         if serves == (name in self.serving):
             return False
         self.serving ^= {name}
-        if serves and name in self.newer_pods:
+        version = pod["metadata"]["labels"]["version"]
+        if serves and name in self.newer_pods and version == self.version:
             self.bound_in_force = self.bound
         change = "is ready" if serves else "is deleted" if "deletionTimestamp" in pod["metadata"] else "is not ready"
-        version = pod["metadata"]["labels"]["version"]
         self.story.append(f"{revision_of(pod)}: {name} of {version} {change}, {len(self.serving)} ready")
         return not serves and len(self.serving) < self.bound_in_force
 

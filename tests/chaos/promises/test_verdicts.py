@@ -37,8 +37,10 @@ def rollout_events(steps, max_unavailable):
         ("3 +a +b +c a b c 1 -a -b -c", 0, ["web has 0 ready pods, and needs 1"]),
         ("2 +a +b a b 1 2 -a", 0, []),  # the deletion was decided for one replica
         ("1 +a a 3 +b +c b -a", 0, ["web has 1 ready pods, and needs 3"]),
-        ("1 +a a 3 +B B -B", 0, []),  # the deletion was decided while B was starting
-        ("1 +a a 3 +B B -B -a", 0, ["web has 0 ready pods, and needs 1"]),
+        ("1 +a a 3 +B +C +D B -B", 0, []),  # the deletion was decided while B was starting
+        ("1 +a a 3 +B +C +D B -B -a", 0, ["web has 0 ready pods, and needs 1"]),
+        ("1 +a a 3 +B +C B C +d -B", 0, ["web has 2 ready pods, and needs 3"]),  # d may never start
+        ("1 +a a 3 +B +C +D B -C -B", 0, ["web has 1 ready pods, and needs 3"]),
     ],
 )
 def test_a_ready_pod_may_only_go_above_the_bound(steps, max_unavailable, expected):

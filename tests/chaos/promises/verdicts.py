@@ -33,14 +33,18 @@ class _Availability:
 
     A lower bound applies at once. A higher one applies when a pod that was created after the change is ready, since
     until then a deletion may be in flight that was right when it was decided. That pod must have the current version,
-    since an old one that is still starting may already have been given up as unavailable.
+    since an old one that is still starting may already have been given up as unavailable. After a pod of
+    an old version, the higher bound applies to the ready pods together with the old ones that are not ready.
     """
 
     bound: int = 0
     bound_in_force: int = 0
+    bound_with_old_pods: int = 0
     #: The pods that were created since `bound` last changed.
     newer_pods: set[str] = field(default_factory=set)
     serving: set[str] = field(default_factory=set)
+    #: By name, the version of each pod whose deletion has not begun.
+    versions: dict[str, str] = field(default_factory=dict)
     generation: int = 0
     version: str = ""
     story: list[str] = field(default_factory=list)
@@ -53,25 +57,36 @@ class _Availability:
             self.bound = lower_bound(deployment)
             self.newer_pods.clear()
         self.bound_in_force = min(self.bound_in_force, self.bound)
+        self.bound_with_old_pods = min(self.bound_with_old_pods, self.bound)
         spec = deployment["spec"]
         self.version = version = spec["template"]["metadata"]["labels"]["version"]
         self.story.append(f"{revision_of(deployment)}: {spec['replicas']} replicas of {version}, bound {self.bound}")
 
-    def on_pod(self, event_type: str, pod: Obj) -> bool:
-        """Returns whether this event takes away a pod that had to stay."""
-        name = pod["metadata"]["name"]
+    def on_pod(self, event_type: str, pod: Obj) -> int:
+        """Returns the bound that this event breaks, or 0."""
+        name, version = pod["metadata"]["name"], pod["metadata"]["labels"]["version"]
         if event_type == "ADDED":
             self.newer_pods.add(name)
+        self.versions[name] = version
+        if event_type == "DELETED" or "deletionTimestamp" in pod["metadata"]:
+            del self.versions[name]
         serves = event_type != "DELETED" and is_serving(pod)
         if serves == (name in self.serving):
-            return False
+            return 0
         self.serving ^= {name}
-        version = pod["metadata"]["labels"]["version"]
-        if serves and name in self.newer_pods and version == self.version:
-            self.bound_in_force = self.bound
+        if serves and name in self.newer_pods:
+            self.bound_with_old_pods = self.bound
+            if version == self.version:
+                self.bound_in_force = self.bound
         change = "is ready" if serves else "is deleted" if "deletionTimestamp" in pod["metadata"] else "is not ready"
         self.story.append(f"{revision_of(pod)}: {name} of {version} {change}, {len(self.serving)} ready")
-        return not serves and len(self.serving) < self.bound_in_force
+        return 0 if serves else self._broken_bound()
+
+    def _broken_bound(self) -> int:
+        if len(self.serving) < self.bound_in_force:
+            return self.bound_in_force
+        old = {name for name, version in self.versions.items() if version != self.version}
+        return self.bound_with_old_pods if len(self.serving | old) < self.bound_with_old_pods else 0
 
 
 def rollout_violations(events: Iterable[Obj]) -> Iterator[str]:
@@ -87,8 +102,8 @@ def rollout_violations(events: Iterable[Obj]) -> Iterator[str]:
         state = deployments[name]
         if obj["kind"] == "Deployment":
             state.on_deployment(obj)
-        elif state.on_pod(event["type"], obj):
-            headline = f"{name} has {len(state.serving)} ready pods, and needs {state.bound_in_force}"
+        elif bound := state.on_pod(event["type"], obj):
+            headline = f"{name} has {len(state.serving)} ready pods, and needs {bound}"
             yield "\n    ".join([headline, *state.story[-STORY_LINES:]])
 
 

@@ -67,6 +67,14 @@ class Workload:
         return [pod for pod in self.pods if not is_finished(pod)]
 
     @property
+    def placed_pods(self) -> list[Obj]:
+        """Those that have a node and are not terminating, without the surplus of a rollout."""
+        bound = (pod for pod in self.active_pods if pod["spec"].get("nodeName"))
+        return [pod for pod in bound if not pod["metadata"].get("deletionTimestamp")][
+            : self.body["spec"].get("replicas")
+        ]
+
+    @property
     def nodes(self) -> set[str]:
         """Where its pods are; if none is active, where the finished ones were."""
         return {pod["spec"].get("nodeName") or "" for pod in self.active_pods or self.pods} - {""}
@@ -179,12 +187,18 @@ class NodeContents:
     ) -> "NodeContents":
         """Finds an application's network shares on this running node, so that its workloads can move separately.
 
-        A share with a PersistentVolume that names only this node still connects them, and so does one whose label is
-        in `skipped`, since it may not respond. Raises CommandError.
+        A share with a PersistentVolume that names only this node still connects them. A directory without a backup
+        whose label is in `skipped` counts as a share unseen, since it may not respond. Raises CommandError.
         """
+
+        async def is_share(location: HostPath) -> bool:
+            if str(location) in skipped:
+                return not self.is_backed_up(location)
+            return await self.is_on_share(cluster, location, self.node)
+
         directories = application.directories if len(application.workloads) > 1 else ()
-        free = (d for d in directories if str(d.location) not in skipped and not self._static_volumes_in([d]))
-        return replace(self, shares=[d for d in free if await self.is_on_share(cluster, d.location, self.node)])
+        free = (directory for directory in directories if not self._static_volumes_in([directory]))
+        return replace(self, shares=[directory for directory in free if await is_share(directory.location)])
 
     def applications(self) -> list[Application]:
         """Returns one for each group of volumes and each directory, unless a workload connects several.

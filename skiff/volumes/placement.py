@@ -61,11 +61,15 @@ class Placement:
         application: Application | None = None,
         follows: bool = True,
     ) -> "Placement":
-        pods = await cluster.pods()
+        pods, nodes = await cluster.pods(), await cluster.nodes()
         users = pods_using(group, pods)
         selecting = application.selecting if application else ()
         claimless = [workload for workload in selecting if not pods_using(group, workload.pods)]
-        users += [pod for workload in claimless for pod in workload.active_pods[:1]]
+        # A migration must keep all replicas running. After a node's loss, one is better than none.
+        is_running = application is not None and is_ready(nodes.get(application.node))
+        for workload in claimless:
+            replicas = workload.placed_pods or workload.active_pods[:1]
+            users += replicas if is_running else replicas[:1]
         uids = {pod["metadata"]["uid"] for pod in users}
         others = [pod for pod in pods if pod["spec"].get("nodeName") and pod["metadata"]["uid"] not in uids]
         # A terminating pod may have a replacement already, and a finished one stands for its Job's next.
@@ -75,7 +79,7 @@ class Placement:
         idle = {workload.title: workload.spec for workload in claimless if not workload.active_pods}
         return cls(
             group=group,
-            nodes=await cluster.nodes(),
+            nodes=nodes,
             moving=moving,
             others=[pod for pod in others if not is_finished(pod)],
             namespaces=await cluster.items("/api/v1/namespaces"),

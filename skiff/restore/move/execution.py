@@ -19,7 +19,7 @@ from skiff.restore.move import directories, images, schedules, workloads
 from skiff.restore.move.plan import Move, MovePlan, moved_row, outcome_of, recovered_rows, volume_row
 from skiff.restore.node.outcome import Action, Outcome, Row
 from skiff.volumes import node_loss, transfer, volume_pods
-from skiff.volumes.placement import controller_of
+from skiff.volumes.placement import Placement, controller_of
 from skiff.volumes.preparation import Escort
 
 
@@ -144,6 +144,8 @@ class _Execution:
                 self.problems += await transfer.start(self.cluster, spec, escort=escort)
                 node = (await self.cluster.volume_of(volumes[0].name)).node
             elif application.is_present or any(step.request for step in move.directories):
+                # The plan does not know where earlier transfers go, and may be hours old.
+                (await Placement.read(self.cluster, (), None, application)).candidates(node)
                 await before_stop(node)
                 await copy()
         except BaseException:

@@ -175,7 +175,7 @@ async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
     found, staying = _select(options, contents)
     if options.volume and is_ready(contents.nodes.get(options.node)):
         contents = await contents.with_shares_of(cluster, found[0], options.skipped)
-        found, staying = _select(options, contents)
+        found, staying = _select(replace(options, skipped=()), contents)  # one may belong to a workload that stays
     local = LocalImages(cluster, options, contents)
     await local.survey([workload for application in found for workload in application.workloads])
     if not (found or staying or local.names or options.node in contents.nodes):
@@ -188,8 +188,7 @@ async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
             moves.append(await _Planner(cluster, options, contents, application, earlier, arriving).plan())
         except CommandError as error:
             moves.append(Move(application, obstacle=str(error)))
-        if not options.backups:  # a migration must not stop pods for a node that is full by then
-            arriving += await _arriving_pods(cluster, moves[-1])
+        arriving += await _arriving_pods(cluster, moves[-1])
     plan = MovePlan(options, contents, local, moves, staying)
     if not options.backups:
         return plan
@@ -288,7 +287,7 @@ class _Planner:
     contents: NodeContents
     application: Application
     earlier: Sequence[Recovery]
-    #: The pods of the migrations that were planned before, on their destinations.
+    #: The pods of the moves that were planned before, on their destinations.
     arriving: Sequence[Obj]
 
     async def plan(self) -> Move:
@@ -323,8 +322,11 @@ class _Planner:
         placement = await Placement.read(self.cluster, application.volumes, None, application, not self.options.volume)
         uids = {pod["metadata"]["uid"] for pod in self.arriving}
         others = [pod for pod in placement.others if pod["metadata"]["uid"] not in uids]
-        placement = replace(placement, others=[*others, *self.arriving])
-        return placement.candidates(self.options.destination or application.new_node)
+        later = replace(placement, others=[*others, *self.arriving])
+        requested = self.options.destination or application.new_node
+        if not self.options.backups:  # a migration must not stop pods for a node that is full by then
+            return later.candidates(requested)
+        return sorted(placement.candidates(requested), key=lambda name: bool(later.rejection(name)))
 
     async def _plan_on(self, node: str) -> Move:
         application, options, recoveries = self.application, self.options, list[Recovery]()

@@ -1,180 +1,26 @@
-"""`skiff volumes failover` and `migrate` never start a pod without its host directory, and overwrite nothing.
+"""`skiff volumes failover` and `migrate` never start a pod without its host directory, and overwrite nothing."""
 
-The controllers, the scheduler and the agents' work on directories are real. Each node has its own tree, a backup's
-snapshot is the content of one file, and a copy takes the place of rsync.
-"""
-
-import asyncio
-import json
 import re
-import shutil
 import time
-from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, nullcontext
-from functools import partial
-from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock
 
 import pytest
-from click.testing import CliRunner
 from msgspec.structs import replace
 
-from apimachinery import Obj
 from contracts.storage_operations import SCHEDULES, HostPath
 from kubeclient.rest import MERGE_PATCH, RestClient
-from skiff.__main__ import root
 from skiff.backup import host_paths
-from skiff.backup.agent_service import NodeBackups
 from skiff.commands.node import _hold_applications
 from skiff.errors import CommandError
-from skiff.node.addons import storage_crds
 from skiff.operations import cluster as operations
 from skiff.repository.repository import Backups
 from skiff.restore.files import host_directories
-from skiff.restore.files.host_path_restore import Request
-from skiff.restore.move import plan
 from skiff.restore.move.agent_service import NodeMoves
-from skiff.restore.move.options import MoveOptions
-from skiff.testing import ClusterFactory
-from skiff.volumes import node_loss, volume_data
-from skiff.volumes.agent import rsync
 from skiff.volumes.applications import NodeContents, Workload
-from tests.support.simulated_backups import Site, claim, obj, workload
-from tests.support.storage_agents import StorageHost
+from tests.support.simulated_backups import obj, workload
+from tests.support.simulated_moves import HOSTNAME, PATH, SAVED, Home, unschedule
 
 pytestmark = pytest.mark.slow
-PATH, SAVED = "/srv/wiki", "5" * 64
-HOSTNAME = "kubernetes.io/hostname"
-
-
-class Home:
-    """The node `old`, which has the directory PATH and its backup, and the empty node `new`."""
-
-    def __init__(self, site: Site, patch: pytest.MonkeyPatch) -> None:
-        self.site, self.cluster, self.old = site, site.cluster, site.node
-        self.cluster.apply(*(body for _, body in storage_crds.objects() if "Schedule" in body["spec"]["names"]["kind"]))
-        self.before_call: Callable[[object], object] = lambda _: None
-        self.file(self.old).parent.mkdir(parents=True)
-        self.file(self.old).write_text("present")
-        site.directories[PATH] = SAVED
-        self._stream = deque[Path]()
-        patch.setattr(operations.Cluster, "agent", lambda _, name, *__: self._agent(name))
-        patch.setattr(host_paths, "bind_mount", lambda _, source, *__, **___: nullcontext(source.resolve()))
-        patch.setattr(rsync, "require", lambda: "rsync")
-        patch.setattr(rsync, "send", self._send)
-        patch.setattr(rsync, "receive", self._receive)
-        patch.setattr(volume_data, "extract", self._extract)
-        patch.setattr("skiff.backup.images.saved_load_times", lambda *_: {})
-        for module in ("host_path_restore", "directory_exchange"):
-            patch.setattr(f"skiff.restore.files.{module}.sync_filesystem", lambda _: None)
-        patch.setattr(node_loss, "check_not_renewing", AsyncMock())
-
-    def deploy(self, kind: str = "Deployment", path: str = PATH, read_only: bool = False, **pod: Any) -> None:
-        mount = {"name": "files", "mountPath": "/files", "readOnly": read_only}
-        pod |= {"volumes": [{"name": "files", "hostPath": {"path": path, "type": "DirectoryOrCreate"}}]}
-        pod |= {"containers": [{"name": "a", "image": "skiff.local/toolbox", "volumeMounts": [mount]}]}
-        spec = {"repository": "/backups", "keep": 1, "hostPaths": [{"node": self.old, "path": PATH}]}
-        schedule = obj("storage.skiff.dev/v1alpha1/ClusterBackupSchedule", "default", spec=spec)
-        self.cluster.apply(workload(kind, "wiki:1", "", pod), schedule)
-        self.site.back_up()
-        [self.new] = self.cluster.add_nodes(1)
-        self.cluster.wait_until_idle()
-
-    def lose_node(self) -> None:
-        self.cluster.stop_node(self.old)
-        status = {"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}
-        self.site.call(lambda client: client.patch(f"/api/v1/nodes/{self.old}/status", status))
-
-    def remove_node(self) -> None:
-        """Also does what the garbage collector would do a minute later."""
-        self.cluster.delete(f"node/{self.old}")
-        for pod in self.cluster.list("pods"):
-            path = f"/api/v1/namespaces/shop/pods/{pod['metadata']['name']}"
-            if pod["spec"].get("nodeName"):
-                self.site.call(partial(RestClient.delete, path=path, body={"gracePeriodSeconds": 0}))
-
-    def file(self, node: str) -> Path:
-        return Path(f"{self.site.directory}/{node}/root{PATH}/file")
-
-    def run(self, command: str, *flags: str, code: int = 0) -> str:
-        words = [self.old, "--yes"] if command == "failover" else [f"--from={self.old}"]
-        words += [*flags, "--wait=30s", f"--state-dir={self.site.layout.state}"]
-        result = CliRunner().invoke(root, ["volumes", command, *words], catch_exceptions=False)
-        assert result.exit_code == code, result.output
-        return result.output
-
-    def running_on(self) -> list[str]:
-        self.cluster.wait_until_idle()
-        pods = [pod for pod in self.cluster.list("pods") if not pod["metadata"].get("deletionTimestamp")]
-        return [pod["spec"]["nodeName"] for pod in pods if pod["spec"].get("nodeName")]
-
-    def ever_on_new_node(self, since: str) -> bool:
-        """Replays all changes of pods, so that one which ran only for a moment counts."""
-
-        async def replay(client: RestClient) -> bool:
-            spec = {"containers": [{"name": "a", "image": "a"}], "schedulerName": "none"}
-            await client.create("/api/v1/namespaces/default/pods", {"metadata": {"name": "last"}, "spec": spec})
-            async for event in client.watch("/api/v1/pods", {"resourceVersion": since}):
-                pod = json.loads(event.object)
-                if pod["metadata"]["name"] == "last" or pod["spec"].get("nodeName") == self.new:
-                    break
-            return bool(pod["metadata"]["name"] != "last")
-
-        self.cluster.wait_until_idle()
-        return self.site.call(replay)
-
-    def version(self) -> str:
-        return str(self.site.call(lambda client: client.get("/api/v1/pods"))["metadata"]["resourceVersion"])
-
-    def scheduled(self) -> list[Obj]:
-        return list(self.site.get("clusterbackupschedule/default")["spec"]["hostPaths"])
-
-    def _send(self, _connection: object, tree: Path, *_: object, **__: object) -> None:
-        self._stream.append(shutil.copytree(tree, self.site.directory / "in-flight"))
-
-    def _receive(self, _connection: object, target: Path, *_: object) -> None:
-        self._stream.popleft().rename(target)
-
-    def _extract(self, _restic: object, saved: Any, name: str, staging: Path, _room: int) -> dict[str, str]:
-        (staging / name).mkdir(parents=True)
-        (staging / name / "file").write_text(saved.snapshot)
-        return {}
-
-    @asynccontextmanager
-    async def _agent(self, node: str) -> AsyncIterator[Any]:
-        prefix, layout = f"{self.site.directory}/{node}/root", StorageHost(self.site.directory / node).layout
-        layout = StorageHost(layout.state / "state").layout
-
-        def on_node(value: Any) -> Any:
-            match value:
-                case list():
-                    return list(map(on_node, value))
-                case Request():
-                    return replace(value, target=on_node(value.target))
-                case host_paths.Directory():
-                    return replace(value, location=on_node(value.location))
-                case HostPath():
-                    return replace(value, path=prefix + value.path, mounts=())
-            return value
-
-        async def call(method: Callable[..., object], *arguments: object) -> object:
-            if method is NodeMoves.receive_directories:
-                await asyncio.sleep(0)  # the source fills the stream first
-            if method is NodeMoves.list_images:
-                return {}
-            self.before_call(method)
-            service = NodeBackups if method is NodeBackups.resolve_host_path else NodeMoves
-            return method(service(Mock(layout=layout)), *map(on_node, arguments))
-
-        yield Mock(node=node, call=call)
-
-
-@pytest.fixture
-def home(cluster_factory: ClusterFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Home]:
-    with cluster_factory() as cluster:
-        yield Home(Site(cluster, tmp_path, monkeypatch), monkeypatch)
 
 
 def result(output: str) -> str:
@@ -315,11 +161,6 @@ def test_a_command_that_is_killed_after_its_copy_can_be_repeated(home: Home, com
     assert home.running_on() == [home.new]
 
 
-def unschedule(home: Home, *entries: Obj) -> None:
-    patch = {"spec": {"hostPaths": list(entries)}}
-    home.site.call(lambda client: client.patch(f"{SCHEDULES}/default", patch, MERGE_PATCH))
-
-
 @pytest.mark.parametrize("is_shared", [False, True])
 @pytest.mark.parametrize("command", ["failover", "migrate"])
 def test_a_read_only_directory_without_a_backup_is_not_left_behind(
@@ -351,44 +192,6 @@ def test_a_network_share_is_not_copied_to_a_local_disk(home: Home, monkeypatch: 
     for flags in ((), (f"--to={home.new}",)):
         assert f"node {home.new} lacks this network share" in home.run("migrate", *flags, code=3)
         assert (home.running_on(), home.file(home.new).exists()) == ([home.old], False)
-
-
-def mounting(path: str, **container: Any) -> Obj:
-    container |= {"name": "a", "image": "skiff.local/toolbox", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
-    return {"volumes": [{"name": "v", "hostPath": {"path": path}}], "containers": [container]}
-
-
-@pytest.mark.parametrize(("filesystem", "moving"), [("nfs4", ["web"]), ("ext4", ["web", "wiki"])])
-def test_the_migration_of_a_pvc_leaves_the_other_users_of_a_share(
-    home: Home, monkeypatch: pytest.MonkeyPatch, filesystem: str, moving: list[str]
-) -> None:
-    pod = mounting(PATH)
-    pod["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data"}})
-    home.cluster.apply(claim(), workload("Deployment", "web:1", "", pod))
-    home.site.directories.clear()
-    home.deploy()
-    unschedule(home)
-    monkeypatch.setattr(host_paths.mount_table, "filesystem_type", lambda *_: filesystem)
-
-    async def make_plan(api: operations.Cluster) -> plan.MovePlan:
-        return await plan.make(api, MoveOptions(node=home.old, volume=(await api.volume_of("shop/data")).name))
-
-    [move] = operations.run(home.site.layout, print, make_plan).moves
-    assert sorted(found.body["metadata"]["name"] for found in move.application.workloads) == moving
-    assert [directory.location.path for directory in move.application.directories] == [PATH]
-
-
-def test_an_application_is_not_stopped_if_an_earlier_one_takes_its_room(home: Home) -> None:
-    cpu = int(home.site.get(f"node/{home.old}")["status"]["allocatable"]["cpu"])
-    large = {"requests": {"cpu": f"{cpu * 400}m"}}
-    for name in ("first", "second"):
-        (home.file(home.old).parents[1] / name).mkdir()
-        home.cluster.apply(workload("Deployment", f"{name}:1", "", mounting(f"/srv/{name}", resources=large)))
-    home.deploy()
-    filler = {"nodeName": home.new, "containers": [{"name": "a", "image": "a", "resources": large}]}
-    home.cluster.apply(workload("Pod", "filler:1", "", filler))
-    assert "Insufficient cpu" in home.run("migrate", code=3)
-    assert sorted(home.running_on()) == sorted([home.old, home.new, home.new, home.new])
 
 
 def test_the_reader_of_a_parent_follows_a_directory(home: Home) -> None:

@@ -89,6 +89,11 @@ class NodeBackups:
         """See `host_paths.is_on_share`."""
         return host_paths.is_on_share(location.path)
 
+    @rpc("NodeBackups.leads_to_share", timeout=SHORT_CALL_SECONDS)
+    def leads_to_share(self, location: HostPath) -> bool:
+        """See `host_paths.leads_to_share`."""
+        return host_paths.leads_to_share(location.path)
+
     @contextmanager
     def open_restic(self, access: RepositoryAccess, is_relayed: bool) -> Iterator[Restic]:
         """Yields this node's restic for a repository. It is no remote call."""

@@ -173,6 +173,12 @@ def is_on_share(path: str) -> bool:
     return os.path.exists(path) and mount_table.filesystem_type(os.path.realpath(path), mount_table.read()) in _SHARES
 
 
+def leads_to_share(path: str) -> bool:
+    """Like `is_on_share`, but the path need not exist. A share is not touched, unless only a symlink leads to it."""
+    table = mount_table.read()
+    return any(mount_table.filesystem_type(form(path), table) in _SHARES for form in (str, os.path.realpath))
+
+
 def submounts(directory: Path, excluded: Sequence[str]) -> list[str]:
     """Returns the mount points below a real path, except those in its `excluded` directories."""
     points = mount_table.mount_points_under(str(directory), mount_table.read())

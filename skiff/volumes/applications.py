@@ -116,6 +116,8 @@ class Application:
     new_node: str = ""
     #: Whether one of its pods or volumes is still on the node, or a workload selects only that.
     is_present: bool = False
+    #: Set for a migration. After a node's loss, room for one replica of a workload without a PVC is better than none.
+    needs_all_replicas: bool = False
 
     @property
     def volumes(self) -> list[Volume]:
@@ -187,14 +189,15 @@ class NodeContents:
     ) -> "NodeContents":
         """Finds an application's network shares on this running node, so that its workloads can move separately.
 
-        A share with a PersistentVolume that names only this node still connects them. A directory without a backup
-        whose label is in `skipped` counts as a share unseen, since it may not respond. Raises CommandError.
+        A share with a PersistentVolume that names only this node still connects them. One whose label is in `skipped`
+        need not respond. Raises CommandError.
         """
 
         async def is_share(location: HostPath) -> bool:
-            if str(location) in skipped:
-                return not self.is_backed_up(location)
-            return await self.is_on_share(cluster, location, self.node)
+            if str(location) not in skipped or self.is_backed_up(location):
+                return await self.is_on_share(cluster, location, self.node)
+            async with cluster.agent(self.node, self.nodes.get(self.node)) as agent:
+                return await agent.call(NodeBackups.leads_to_share, location)
 
         directories = application.directories if len(application.workloads) > 1 else ()
         free = (directory for directory in directories if not self._static_volumes_in([directory]))

@@ -1,7 +1,7 @@
 """Checks that a volume's pods could run on another node, and chooses one."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
@@ -61,15 +61,13 @@ class Placement:
         application: Application | None = None,
         follows: bool = True,
     ) -> "Placement":
-        pods, nodes = await cluster.pods(), await cluster.nodes()
+        pods = await cluster.pods()
         users = pods_using(group, pods)
         selecting = application.selecting if application else ()
         claimless = [workload for workload in selecting if not pods_using(group, workload.pods)]
-        # A migration must keep all replicas running. After a node's loss, one is better than none.
-        is_running = application is not None and is_ready(nodes.get(application.node))
         for workload in claimless:
             replicas = workload.placed_pods or workload.active_pods[:1]
-            users += replicas if is_running else replicas[:1]
+            users += replicas if application and application.needs_all_replicas else replicas[:1]
         uids = {pod["metadata"]["uid"] for pod in users}
         others = [pod for pod in pods if pod["spec"].get("nodeName") and pod["metadata"]["uid"] not in uids]
         # A terminating pod may have a replacement already, and a finished one stands for its Job's next.
@@ -79,7 +77,7 @@ class Placement:
         idle = {workload.title: workload.spec for workload in claimless if not workload.active_pods}
         return cls(
             group=group,
-            nodes=nodes,
+            nodes=await cluster.nodes(),
             moving=moving,
             others=[pod for pod in others if not is_finished(pod)],
             namespaces=await cluster.items("/api/v1/namespaces"),
@@ -92,6 +90,11 @@ class Placement:
             follows=follows and application is not None,
         )
 
+    def with_arriving(self, pods: Sequence[Obj]) -> "Placement":
+        """Returns it as it will be once other applications' `pods` are on the nodes that they name."""
+        uids = {pod["metadata"]["uid"] for pod in pods}
+        return replace(self, others=[*(pod for pod in self.others if pod["metadata"]["uid"] not in uids), *pods])
+
     @property
     def _source(self) -> str:
         return self.application.node if self.application else self.group[0].node
@@ -99,6 +102,18 @@ class Placement:
     def _spec_on(self, name: str, spec: Obj) -> Obj:
         """Returns a pod spec as it will be if the application moves to this node."""
         return node_selection.following(spec, self._source, name, self.nodes) if self.follows else spec
+
+    def _moving_to(self, name: str) -> list[Obj]:
+        """Returns the pods as they will be created for this node. A nodeSelector changes how they must spread."""
+        selecting = self.application.selecting if self.application else ()
+        uids = {pod["metadata"]["uid"] for workload in selecting for pod in workload.pods}
+        pods = []
+        for pod in self.moving:
+            spec = self._spec_on(name, pod["spec"] | {"nodeName": ""})
+            if pod["metadata"]["uid"] in uids:
+                spec = spec | {"nodeSelector": {inventory.HOSTNAME: name} | (spec.get("nodeSelector") or {})}
+            pods.append(pod | {"spec": spec})
+        return pods
 
     def unavailability(self, name: str) -> str:
         """Returns why a node cannot take any volume, or ""."""
@@ -133,8 +148,7 @@ class Placement:
                 terms = msgspec.convert(required, NodeSelector).nodeSelectorTerms
                 if not node_matches({}, terms, name, self.nodes[name]["metadata"]["labels"]):
                     return f"a pod also uses PVC {claim}, which is not available there and cannot move"
-        moving = [pod | {"spec": self._spec_on(name, pod["spec"] | {"nodeName": ""})} for pod in self.moving]
-        return rejection_on_node(moving, name, list(self.nodes.values()), self.others, self.namespaces)
+        return rejection_on_node(self._moving_to(name), name, list(self.nodes.values()), self.others, self.namespaces)
 
     def _topology_rejection(self, name: str) -> str:
         for volume in self.group:

@@ -6,7 +6,7 @@ Functions raise StatusError or TransportError. Any other failure ends only its a
 import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from apimachinery import Obj
@@ -19,6 +19,7 @@ from skiff.restore.move import directories, images, schedules, workloads
 from skiff.restore.move.plan import Move, MovePlan, moved_row, outcome_of, recovered_rows, volume_row
 from skiff.restore.node.outcome import Action, Outcome, Row
 from skiff.volumes import node_loss, transfer, volume_pods
+from skiff.volumes.applications import Application
 from skiff.volumes.placement import Placement, controller_of
 from skiff.volumes.preparation import Escort
 
@@ -144,8 +145,7 @@ class _Execution:
                 self.problems += await transfer.start(self.cluster, spec, escort=escort)
                 node = (await self.cluster.volume_of(volumes[0].name)).node
             elif application.is_present or any(step.request for step in move.directories):
-                # The plan does not know where earlier transfers go, and may be hours old.
-                (await Placement.read(self.cluster, (), None, application)).candidates(node)
+                await self._check_room(application, node)
                 await before_stop(node)
                 await copy()
         except BaseException:
@@ -157,6 +157,15 @@ class _Execution:
             *(s.row for s in move.directories),
         ]
         return node
+
+    async def _check_room(self, application: Application, node: str) -> None:
+        """Raises CommandError if its pods do not fit. The plan may be hours old, and lacks the transfers' nodes."""
+        unplanned = [move for move, destination in self.arrived if destination == node and not move.destination]
+        volumes = [volume for move in unplanned for volume in move.application.volumes]
+        unbound = [pod for pod in pods_using(volumes, await self.cluster.pods()) if not pod["spec"].get("nodeName")]
+        application = replace(application, selecting=await workloads.read_again(self.cluster, application.selecting))
+        placement = await Placement.read(self.cluster, (), None, application)
+        placement.with_arriving([pod | {"spec": pod["spec"] | {"nodeName": node}} for pod in unbound]).candidates(node)
 
     async def _resume(self, move: Move) -> None:
         """Lets the pods continue on the old node, unless their volumes may have switched."""

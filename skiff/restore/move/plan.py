@@ -176,6 +176,7 @@ async def make(cluster: Cluster, options: MoveOptions) -> MovePlan:
     if options.volume and is_ready(contents.nodes.get(options.node)):
         contents = await contents.with_shares_of(cluster, found[0], options.skipped)
         found, staying = _select(replace(options, skipped=()), contents)  # one may belong to a workload that stays
+    found = [replace(application, needs_all_replicas=not options.backups) for application in found]
     local = LocalImages(cluster, options, contents)
     await local.survey([workload for application in found for workload in application.workloads])
     if not (found or staying or local.names or options.node in contents.nodes):
@@ -320,9 +321,7 @@ class _Planner:
             return [self.options.destination]
         # One PVC's migration leaves the owner's choice of a node alone.
         placement = await Placement.read(self.cluster, application.volumes, None, application, not self.options.volume)
-        uids = {pod["metadata"]["uid"] for pod in self.arriving}
-        others = [pod for pod in placement.others if pod["metadata"]["uid"] not in uids]
-        later = replace(placement, others=[*others, *self.arriving])
+        later = placement.with_arriving(self.arriving)
         requested = self.options.destination or application.new_node
         if not self.options.backups:  # a migration must not stop pods for a node that is full by then
             return later.candidates(requested)

@@ -61,11 +61,16 @@ async def _delete_running_jobs(cluster: Cluster, cron_job: Workload, is_outdated
                 await cluster.client.delete(f"{jobs}/{job['metadata']['name']}", {"propagationPolicy": "Foreground"})
 
 
-async def pods_of(cluster: Cluster, workloads: Sequence[Workload], with_finished: bool = False) -> list[Obj]:
-    """Returns the pods that these workloads have now."""
+async def read_again(cluster: Cluster, workloads: Sequence[Workload]) -> list[Workload]:
+    """Returns those that still exist, as they are now."""
     uids = {workload.body["metadata"]["uid"] for workload in workloads}
     current = await applications.read_workloads(cluster) if uids else []
-    current = [found for found in current if found.body["metadata"]["uid"] in uids]
+    return [found for found in current if found.body["metadata"]["uid"] in uids]
+
+
+async def pods_of(cluster: Cluster, workloads: Sequence[Workload], with_finished: bool = False) -> list[Obj]:
+    """Returns the pods that these workloads have now."""
+    current = await read_again(cluster, workloads)
     return [pod for found in current for pod in (found.pods if with_finished else found.active_pods)]
 
 

@@ -1,7 +1,9 @@
 """A migration stops only the pods that have to move, and only for a node that has room for them."""
 
+import asyncio
 import re
 from functools import partial
+from typing import Any
 
 import pytest
 
@@ -9,11 +11,11 @@ from apimachinery import Obj
 from skiff.backup import host_paths
 from skiff.backup.agent_service import NodeBackups
 from skiff.operations import cluster as operations
-from skiff.restore.move import plan
+from skiff.restore.move import execution, plan
 from skiff.restore.move.agent_service import NodeMoves
 from skiff.restore.move.options import MoveOptions
 from tests.support.simulated_backups import claim, workload
-from tests.support.simulated_moves import PATH, Home, mounting, unschedule
+from tests.support.simulated_moves import HOSTNAME, PATH, Home, mounting, unschedule
 
 pytestmark = pytest.mark.slow
 
@@ -49,14 +51,18 @@ def test_the_migration_of_a_pvc_leaves_the_other_users_of_a_share(
     assert moving_with_the_pvc(home) == moving
 
 
-def test_a_skipped_share_is_not_probed_and_its_other_users_stay(home: Home) -> None:
+@pytest.mark.parametrize(("filesystem", "moving"), [("nfs4", ["web"]), ("ext4", ["web", "wiki"])])
+def test_the_other_users_of_a_skipped_directory_stay_only_if_it_is_a_share(
+    home: Home, monkeypatch: pytest.MonkeyPatch, filesystem: str, moving: list[str]
+) -> None:
     deploy_web_next_to_wiki(home)
+    monkeypatch.setattr(host_paths.mount_table, "filesystem_type", lambda *_: filesystem)
     assert moving_with_the_pvc(home, PATH) == ["web", "wiki"]  # its backup schedule will follow it
     unschedule(home)
     calls = []
     home.before_call = calls.append
-    assert moving_with_the_pvc(home, PATH) == ["web"]
-    assert NodeBackups.is_on_share not in calls
+    assert moving_with_the_pvc(home, PATH) == moving
+    assert NodeBackups.is_on_share not in calls  # which would wait for a share that hangs
 
 
 def test_a_share_of_a_workload_that_stays_can_be_skipped(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -76,10 +82,10 @@ def requesting(home: Home, percent: int) -> Obj:
     return {"requests": {"cpu": f"{cpu * percent * 10}m"}}
 
 
-def add_application(home: Home, name: str, percent: int, replicas: int = 1) -> None:
+def add_application(home: Home, name: str, percent: int, replicas: int = 1, **spec: Any) -> None:
     """Adds a Deployment that has its own directory. Those that come later in the alphabet are planned first."""
     (home.file(home.old).parents[1] / name).mkdir()
-    pod = mounting(f"/srv/{name}", resources=requesting(home, percent))
+    pod = mounting(f"/srv/{name}", resources=requesting(home, percent)) | spec
     home.cluster.apply(workload("Deployment", f"{name}:1", "", pod, replicas=replicas))
 
 
@@ -115,7 +121,6 @@ def test_a_migration_needs_room_for_all_replicas_and_a_failover_for_one(home: Ho
     home.deploy()
     fill_new_node(home, 40)
     assert "Insufficient cpu" in planned(home)[-1].obstacle
-    home.lose_node()
     output = home.run("failover", "--dry-run", f"--skip-volume={home.old}:/srv/a")
     assert f"deployments/a in namespace shop will select node {home.new}" in output
 
@@ -126,6 +131,56 @@ def test_an_application_is_not_stopped_if_its_room_is_taken_after_the_plan(home:
     home.before_call = lambda method: method is NodeMoves.receive_directories and fill_new_node(home, 60)
     assert "Insufficient cpu" in home.run("migrate", code=3)
     assert (nodes_of(home, "a"), nodes_of(home, "wiki")) == ([home.old], [home.new])
+
+
+def test_replicas_that_spread_over_nodes_may_move_to_one(home: Home) -> None:
+    spread = {"maxSkew": 1, "topologyKey": HOSTNAME, "whenUnsatisfiable": "DoNotSchedule"}
+    spread["labelSelector"] = {"matchLabels": {"app": "a"}}
+    add_application(home, "a", 10, replicas=2, topologySpreadConstraints=[spread])
+    home.deploy()
+    home.run("migrate")
+    assert nodes_of(home, "a") == [home.new, home.new]
+
+
+def test_a_pod_that_has_been_replaced_since_the_plan_counts_once(home: Home) -> None:
+    add_application(home, "a", 60)
+    home.deploy()
+
+    def evict() -> None:
+        home.site.call(lambda client: client.patch(f"/api/v1/nodes/{home.old}", {"spec": {"unschedulable": True}}))
+        [pod] = home.cluster.list("pods", "app=a")
+        home.site.call(lambda client: client.delete(f"/api/v1/namespaces/shop/pods/{pod['metadata']['name']}"))
+        assert nodes_of(home, "a") == [home.new]
+
+    async def move_last(api: operations.Cluster) -> list[str]:
+        made = await plan.make(api, MoveOptions(node=home.old))
+        await asyncio.to_thread(evict)
+        run = execution._Execution(api, made)
+        await run.move(made.moves[-1])
+        return [node for _, node in run.arrived]
+
+    assert operations.run(home.site.layout, print, move_last) == [home.new]
+
+
+def test_the_pod_of_a_transferred_pvc_takes_room_before_it_is_bound(home: Home) -> None:
+    pod = {"containers": [{"name": "a", "image": "skiff.local/toolbox", "resources": requesting(home, 60)}]}
+    home.cluster.apply(claim(), workload("Deployment", "db:1", pod=pod, strategy={"type": "Recreate"}))
+    home.cluster.wait_until_idle()
+    unscheduled = {"spec": {"template": {"spec": {"schedulerName": "none"}}}}
+    home.site.call(lambda client: client.patch("/apis/apps/v1/namespaces/shop/deployments/db", unscheduled))
+    assert nodes_of(home, "db") == [""]
+    add_application(home, "a", 60)
+    home.deploy()
+
+    async def move_last(api: operations.Cluster) -> str:
+        made = await plan.make(api, MoveOptions(node=home.old))
+        transfer, _, last = made.moves
+        run = execution._Execution(api, made, arrived=[(transfer, home.new)])  # this cluster cannot transfer a PVC
+        await run.move(last)
+        return run.rows[0].problem or run.problems[0]
+
+    assert "Insufficient cpu" in operations.run(home.site.layout, print, move_last)
+    assert nodes_of(home, "a") == [home.old]
 
 
 def test_replicas_on_other_nodes_take_no_room_on_the_destination(home: Home) -> None:

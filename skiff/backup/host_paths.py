@@ -29,6 +29,8 @@ from skiff.repository.saved_objects import SavedObject
 
 _MOUNT_POINTS = "host-paths"
 _SHARES = {"nfs", "nfs4", "cifs", "smb3", "ceph", "fuse.ceph-fuse", "fuse.glusterfs", "fuse.sshfs", "fuse.rclone"}
+#: How many Linux follows in one path.
+_MAX_SYMLINKS = 40
 
 
 class Directory(msgspec.Struct, frozen=True):
@@ -174,9 +176,16 @@ def is_on_share(path: str) -> bool:
 
 
 def leads_to_share(path: str) -> bool:
-    """Like `is_on_share`, but the path need not exist. A share is not touched, unless only a symlink leads to it."""
-    table = mount_table.read()
-    return any(mount_table.filesystem_type(form(path), table) in _SHARES for form in (str, os.path.realpath))
+    """Like `is_on_share`, without touching the share, which may hang. An automount that is not mounted counts."""
+    table, current = mount_table.read(), Path(path)
+    for _ in range(_MAX_SYMLINKS):
+        if mount_table.filesystem_type(str(current), table) in (*_SHARES, "autofs"):
+            return True
+        link = next((part for part in (*reversed(current.parents), current) if os.path.islink(part)), None)
+        if link is None:
+            break
+        current = Path(os.path.normpath(link.parent / link.readlink() / current.relative_to(link)))
+    return False
 
 
 def submounts(directory: Path, excluded: Sequence[str]) -> list[str]:

@@ -95,6 +95,14 @@ class Placement:
         uids = {pod["metadata"]["uid"] for pod in pods}
         return replace(self, others=[*(pod for pod in self.others if pod["metadata"]["uid"] not in uids), *pods])
 
+    def with_scheduled(self, pods: Sequence[Obj], name: str) -> "Placement":
+        """Returns it as it will be once those of other applications' unbound `pods` that fit are on a node."""
+        later = self
+        for pod in pods if name in self.nodes else ():
+            if not rejection_on_node([pod], name, list(self.nodes.values()), later.others, self.namespaces):
+                later = later.with_arriving([pod | {"spec": pod["spec"] | {"nodeName": name}}])
+        return later
+
     @property
     def _source(self) -> str:
         return self.application.node if self.application else self.group[0].node

@@ -165,7 +165,7 @@ class _Execution:
         unbound = [pod for pod in pods_using(volumes, await self.cluster.pods()) if not pod["spec"].get("nodeName")]
         application = replace(application, selecting=await workloads.read_again(self.cluster, application.selecting))
         placement = await Placement.read(self.cluster, (), None, application)
-        placement.with_arriving([pod | {"spec": pod["spec"] | {"nodeName": node}} for pod in unbound]).candidates(node)
+        placement.with_scheduled(unbound, node).candidates(node)
 
     async def _resume(self, move: Move) -> None:
         """Lets the pods continue on the old node, unless their volumes may have switched."""

@@ -162,11 +162,13 @@ def test_a_pod_that_has_been_replaced_since_the_plan_counts_once(home: Home) -> 
     assert operations.run(home.site.layout, print, move_last) == [home.new]
 
 
-def test_the_pod_of_a_transferred_pvc_takes_room_before_it_is_bound(home: Home) -> None:
-    pod = {"containers": [{"name": "a", "image": "skiff.local/toolbox", "resources": requesting(home, 60)}]}
+@pytest.mark.parametrize("fits", [True, False])
+def test_the_unbound_pod_of_a_transferred_pvc_takes_room_if_it_fits(home: Home, fits: bool) -> None:
+    pod = {"containers": [{"name": "a", "image": "skiff.local/toolbox"}]}
     home.cluster.apply(claim(), workload("Deployment", "db:1", pod=pod, strategy={"type": "Recreate"}))
     home.cluster.wait_until_idle()
-    unscheduled = {"spec": {"template": {"spec": {"schedulerName": "none"}}}}
+    pod["containers"][0]["resources"] = requesting(home, 60 if fits else 200)
+    unscheduled = {"spec": {"template": {"spec": pod | {"schedulerName": "none"}}}}
     home.site.call(lambda client: client.patch("/apis/apps/v1/namespaces/shop/deployments/db", unscheduled))
     assert nodes_of(home, "db") == [""]
     add_application(home, "a", 60)
@@ -177,10 +179,10 @@ def test_the_pod_of_a_transferred_pvc_takes_room_before_it_is_bound(home: Home) 
         transfer, _, last = made.moves
         run = execution._Execution(api, made, arrived=[(transfer, home.new)])  # this cluster cannot transfer a PVC
         await run.move(last)
-        return run.rows[0].problem or run.problems[0]
+        return " ".join([run.rows[0].problem, *run.problems])
 
-    assert "Insufficient cpu" in operations.run(home.site.layout, print, move_last)
-    assert nodes_of(home, "a") == [home.old]
+    assert ("Insufficient cpu" in operations.run(home.site.layout, print, move_last)) == fits
+    assert nodes_of(home, "a") == [home.old if fits else home.new]
 
 
 def test_replicas_on_other_nodes_take_no_room_on_the_destination(home: Home) -> None:

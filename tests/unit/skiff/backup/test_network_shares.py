@@ -1,30 +1,36 @@
 """A network share is recognized by the mount table, also if it does not respond."""
 
-from unittest.mock import Mock
+import os
 
 import pytest
 
 from skiff.backup import host_paths
 
 
-@pytest.fixture
-def share(tmp_path, monkeypatch):
-    path = tmp_path.resolve() / "nas"
-    table = f"20 1 8:1 / / rw - ext4 /dev/sda1 rw\n21 20 0:40 / {path} rw - nfs4 nas:/export rw\n"
-    monkeypatch.setattr(host_paths.mount_table, "read", lambda: table)
-    return path
-
-
-def test_a_path_on_a_share_is_not_touched(share, monkeypatch):
+@pytest.mark.parametrize("kind", ["nfs4", "autofs"])
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("nas", True),
+        ("nas/photos", True),
+        ("srv/absolute/2026", True),
+        ("srv/relative", True),
+        ("srv/chained/photos", True),
+        ("nas2", False),
+        ("srv", False),
+        ("srv/loop", False),
+    ],
+)
+def test_a_share_is_found_without_touching_it(tmp_path, monkeypatch, kind, path, expected):
+    root = tmp_path.resolve()
+    table = f"20 1 8:1 / / rw - ext4 /dev/sda1 rw\n21 20 0:40 / {root}/nas rw - {kind} nas:/export rw\n"
+    (root / "srv").mkdir()
+    links = {"absolute": root / "nas/photos", "relative": "../nas", "chained": "relative", "loop": "loop"}
+    for name, target in links.items():
+        (root / "srv" / name).symlink_to(target)
+    seen, lstat = [], os.lstat
     with monkeypatch.context() as patch:
-        for call in ("stat", "lstat"):
-            patch.setattr(host_paths.os, call, Mock(side_effect=AssertionError("this would hang")))
-        found = host_paths.leads_to_share(f"{share}/photos")
-    assert found
-
-
-def test_a_symlink_leads_to_a_share_and_a_sibling_does_not(share):
-    link = share.with_name("link")
-    link.symlink_to(share / "photos")
-    assert host_paths.leads_to_share(str(link))
-    assert not host_paths.leads_to_share(f"{share}2")
+        patch.setattr(host_paths.mount_table, "read", lambda: table)
+        patch.setattr(os, "lstat", lambda path: seen.append(str(path)) or lstat(path))
+        assert host_paths.leads_to_share(f"{root}/{path}") == expected
+    assert f"{root}/nas" not in seen

@@ -18,6 +18,7 @@ import pytest
 
 from apiserver.dashboard.static_files import serve_static
 from tests.integration.components import ApiServer, start_apiserver, start_store
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 COUNT = int(os.environ.get("HOSTILE_N") or 10)
@@ -25,6 +26,8 @@ COUNT = int(os.environ.get("HOSTILE_N") or 10)
 # encrypted.
 MAX_GROWTH_MB = 150 + COUNT
 HEAD = b"GET /api/v1/namespaces HTTP/1.1\r\nHost: localhost\r\n"
+#: Not the bystander's user, since a user's clients share its memory limit.
+HOSTILE_USER = "careless"
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 
@@ -41,7 +44,7 @@ class Attack:
     def __init__(self, server: ApiServer, stack: ExitStack) -> None:
         self.server = server
         self._port = int(server.url.rpartition(":")[2])
-        self._tls = server.tls()
+        self._tls = server.tls(HOSTILE_USER)
         self._nameless = ssl.create_default_context(cafile=str(server.certificates.directory / "ca.crt"))
         self._stack = stack
 
@@ -191,6 +194,8 @@ def test_normal_clients_are_served_during_attack(server: ApiServer, attack: Call
     assert grown < MAX_GROWTH_MB
     with server.http() as http:
         assert http.get("/readyz").text == "ok"
+    with server.http(HOSTILE_USER) as http:
+        eventually(lambda: http.get(MAPS).status_code == 200, "the closed connections to free their memory", pause=0.2)
     assert "Traceback" not in server.text()
 
 

@@ -9,7 +9,8 @@ import os
 import stat
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -89,16 +90,26 @@ def _matches_payload(directory: Path, payload: Mapping[str, FileProjection]) -> 
     )
 
 
+def _make_directories(root: Path, names: Sequence[str], fs_group: int | None) -> None:
+    """Creates each inside the one before. With whole paths, the time would grow with the square of the depth."""
+    parent = os.open(root, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        for name in names:
+            with suppress(FileExistsError):
+                os.mkdir(name, dir_fd=parent)
+                os.chmod(name, 0o755, dir_fd=parent)
+                if fs_group is not None:
+                    os.chown(name, -1, fs_group, dir_fd=parent)
+            parent, outer = os.open(name, os.O_RDONLY | os.O_DIRECTORY, dir_fd=parent), parent
+            os.close(outer)
+    finally:
+        os.close(parent)
+
+
 def _write_file(payload_dir: Path, path: str, file: FileProjection, fs_group: int | None) -> None:
     id_maps.require_mapped("uid", file.uid)
     full_path = payload_dir / path
-    for parent in reversed(full_path.relative_to(payload_dir).parents[:-1]):
-        directory = payload_dir / parent
-        if not directory.exists():
-            directory.mkdir()
-            directory.chmod(0o755)
-            if fs_group is not None:
-                os.chown(directory, -1, fs_group)
+    _make_directories(payload_dir, path.split("/")[:-1], fs_group)
     full_path.write_bytes(file.data)
     mode = file.mode | 0o440 if fs_group is not None else file.mode
     if file.uid is not None or fs_group is not None:

@@ -1,6 +1,6 @@
 # Functions whose work grows faster than the object at the test's sizes, by what limits that work.
 Only the first 200 files of a volume are compared:
-- kinds/podspec/api_warnings.py:overlapping_path_warnings
+- kinds/podspec/api_warnings.py:_overlapping_files
 A trace runs in the user's own skiffctl, or in a worker process of the dashboard, which ends after 45 seconds:
 - diagnostics/trace/
 The rules of `why` stop after 15 seconds of CPU time:

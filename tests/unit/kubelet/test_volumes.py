@@ -215,6 +215,18 @@ def test_a_path_may_begin_with_the_volume_itself(tmp_path: Path) -> None:
         assert (tmp_path / "shop.yaml").read_bytes() == b"open"
 
 
+def test_inner_directories_have_the_same_mode_under_any_umask(tmp_path: Path) -> None:
+    umask = os.umask(0o077)
+    try:
+        write_atomically(tmp_path, dict.fromkeys(("a/b/c", "a/b/d", "a/e"), FileProjection(b"x")), fs_group=os.getgid())
+    finally:
+        os.umask(umask)
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("a", "a/b", "a/b/d")] == [0o755, 0o755, 0o644]
+    with pytest.raises(NotADirectoryError):
+        write_atomically(tmp_path, dict.fromkeys(("a", "a/b"), FileProjection(b"y")))
+    assert (tmp_path / "a/e").read_bytes() == b"x"
+
+
 def test_update_preserves_nested_mount(tmp_path: Path) -> None:
     write_atomically(tmp_path, {"a": FileProjection(b"old")})
     (tmp_path / "b").mkdir()

@@ -7,3 +7,5 @@ The rules of `why` stop after 15 seconds of CPU time:
 - diagnostics/why/container.py:data_of
 It is linear, but runs again for each of the StatefulSet's PVCs, whose number a ResourceQuota limits:
 - controller_manager/statefulset/identity.py:new_stateful_pod
+It sorts one selector, which `why` does up to 11 times, depending on the state of the pods and not on their size:
+- apimachinery/selectors.py:from_labels

@@ -9,3 +9,5 @@ It is linear, but runs again for each of the StatefulSet's PVCs, whose number a 
 - controller_manager/statefulset/identity.py:new_stateful_pod
 It sorts one selector, which `why` does up to 11 times, depending on the state of the pods and not on their size:
 - apimachinery/selectors.py:from_labels
+It sorts rules only if they fit into a document, whose size has a limit:
+- controller_manager/addons/ingress/documents.py:new_document

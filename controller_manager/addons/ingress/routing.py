@@ -327,9 +327,13 @@ class IngressRouting:
         affects_coverage = source.is_regex or self._nginx.aliases or (self.namespace, host) in self._protected_hosts
         return replace(rule, nginx=source) if self._is_for_nginx or affects_coverage else rule
 
+    @cached_property
+    def _tls_names(self) -> set[str | None]:
+        """The hosts of `spec.tls`. None stands for an entry without hosts, which covers all."""
+        return {name for tls in self.ingress.spec.tls for name in tls.hosts or (None,)}
+
     def _has_tls(self, host: str) -> bool:
-        covering = {host, f"*.{host.partition('.')[2]}"}
-        return any(not covering.isdisjoint(tls.hosts or [host]) for tls in self.ingress.spec.tls)
+        return not self._tls_names.isdisjoint((None, host, f"*.{host.partition('.')[2]}"))
 
     def _resolve_backend(self, namespace: str, ref: ServiceBackend | None) -> RouteBackend:
         """Resolves a Service backend. Records a warning and returns MISSING_BACKEND on failure."""

@@ -177,14 +177,16 @@ def is_on_share(path: str) -> bool:
 
 def leads_to_share(path: str) -> bool:
     """Like `is_on_share`, without touching the share, which may hang. An automount that is not mounted counts."""
-    table, current = mount_table.read(), Path(path)
-    for _ in range(_MAX_SYMLINKS):
-        if mount_table.filesystem_type(str(current), table) in (*_SHARES, "autofs"):
+    table, resolved, names, links = mount_table.read(), "/", path.split("/"), 0
+    while names and links <= _MAX_SYMLINKS:
+        current = os.path.normpath(os.path.join(resolved, names.pop(0)))
+        if mount_table.filesystem_type(os.path.join(current, *filter(None, names)), table) in (*_SHARES, "autofs"):
             return True
-        link = next((part for part in (*reversed(current.parents), current) if os.path.islink(part)), None)
-        if link is None:
-            break
-        current = Path(os.path.normpath(link.parent / link.readlink() / current.relative_to(link)))
+        if not os.path.islink(current):
+            resolved = current
+            continue
+        names = os.path.join(resolved, os.readlink(current)).split("/") + names
+        resolved, links = "/", links + 1
     return False
 
 

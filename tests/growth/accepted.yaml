@@ -5,9 +5,8 @@ A trace runs in the user's own skiffctl, or in a worker process of the dashboard
 - diagnostics/trace/
 The rules of `why` stop after 15 seconds of CPU time:
 - diagnostics/why/container.py:data_of
+- apimachinery/selectors.py:from_labels  # how often they call it depends on the pods' states
 It is linear, but runs again for each of the StatefulSet's PVCs, whose number a ResourceQuota limits:
 - controller_manager/statefulset/identity.py:new_stateful_pod
-It sorts one selector, which `why` does up to 11 times, depending on the state of the pods and not on their size:
-- apimachinery/selectors.py:from_labels
 It sorts rules only if they fit into a document, whose size has a limit:
 - controller_manager/addons/ingress/documents.py:new_document

@@ -194,7 +194,7 @@ def test_normal_clients_are_served_during_attack(server: ApiServer, attack: Call
     assert grown < MAX_GROWTH_MB
     with server.http() as http:
         assert http.get("/readyz").text == "ok"
-    with server.http(HOSTILE_USER) as http:
+    with server.http(HOSTILE_USER) as http:  # from about 400 clients on, its share was full
         eventually(lambda: http.get(MAPS).status_code == 200, "the closed connections to free their memory", pause=0.2)
     assert "Traceback" not in server.text()
 

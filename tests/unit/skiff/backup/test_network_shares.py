@@ -16,6 +16,8 @@ from skiff.backup import host_paths
         ("srv/absolute/2026", True),
         ("srv/relative", True),
         ("srv/chained/photos", True),
+        ("srv/slashes", True),
+        ("srv/sibling", True),
         ("nas2", False),
         ("srv", False),
         ("srv/loop", False),
@@ -26,6 +28,7 @@ def test_a_share_is_found_without_touching_it(tmp_path, monkeypatch, kind, path,
     table = f"20 1 8:1 / / rw - ext4 /dev/sda1 rw\n21 20 0:40 / {root}/nas rw - {kind} nas:/export rw\n"
     (root / "srv").mkdir()
     links = {"absolute": root / "nas/photos", "relative": "../nas", "chained": "relative", "loop": "loop"}
+    links |= {"slashes": f"/{root}/nas/photos", "sibling": "absolute/../music"}
     for name, target in links.items():
         (root / "srv" / name).symlink_to(target)
     seen, lstat = [], os.lstat

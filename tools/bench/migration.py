@@ -53,6 +53,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     rounds = parser.parse_args().rounds
+    if not (TOOLS / "bin/postgres").exists():
+        parser.error("set SKIFF_TEST_TOOLS to a conda environment that has the package postgresql")
     with lan_hosts("10.89.91", "a", "b", "c") as hosts:
         site = PgbenchCluster(hosts, size="3Gi", pool="7Gi")
         [volume] = pod_mount_points(site.volume().name, Layout.of(site.current_and_other()[0].directory).kubelet_root)

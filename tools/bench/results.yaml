@@ -35,73 +35,73 @@ creates:
 operators:
   title: Operator workloads, seconds (lower is better)
   command: operators ARGS=--manifests=DIRECTORY
-  commit: 982a92867
+  commit: edd629c8e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
   conditions: medians of three rounds on an idle host
   rows:
-    Install 10 CRDs: [0.64, 1.32]
-    Apply them unchanged: [0.61, 1.16]
-    First OpenAPI v3, 2 documents: [0.148, 0.01]
-    First OpenAPI v2 as protobuf: [0.54, 0.84]
-    Create 200 PrometheusRules: [0.7, 1.34]
-    Dry-run apply of those rules: [0.54, 1.19]
-    Create 200 Prometheuses: [0.37, 0.84]
-    600 patches of their status: [0.69, 2.1]
-    Create 150 Deployments: [0.9, 1.6]
-    300 applies of unchanged Deployments: [0.75, 1.99]
-    20 lists of the rules: [0.14, 1.02]
-    12 lists of the CRDs: [0.05, 0.86]
+    Install 10 CRDs: [0.65, 1.66]
+    Apply them unchanged: [0.64, 1.65]
+    First OpenAPI v3, 2 documents: [0.142, 0.022]
+    First OpenAPI v2 as protobuf: [0.63, 1.12]
+    Create 200 PrometheusRules: [0.88, 2.02]
+    Dry-run apply of those rules: [0.52, 1.68]
+    Create 200 Prometheuses: [0.47, 1.11]
+    600 patches of their status: [0.87, 2.86]
+    Create 150 Deployments: [0.81, 1.99]
+    300 applies of unchanged Deployments: [0.86, 2.49]
+    20 lists of the rules: [0.162, 1.19]
+    12 lists of the CRDs: [0.072, 0.95]
 operator-waits:
   title: Another client's longest wait, ms (lower is better)
   command: operators ARGS=--manifests=DIRECTORY
-  commit: 982a92867
+  commit: edd629c8e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
   conditions: medians of three rounds on an idle host
   rows:
-    Install 10 CRDs: [58, 193]
-    Apply them unchanged: [30, 152]
-    First OpenAPI v3, 2 documents: [9, 5]
-    First OpenAPI v2 as protobuf: [7, 132]
-    Create 200 PrometheusRules: [17, 55]
-    Dry-run apply of those rules: [13, 57]
-    Create 200 Prometheuses: [11, 22]
-    600 patches of their status: [11, 42]
-    Create 150 Deployments: [33, 66]
-    300 applies of unchanged Deployments: [18, 86]
-    20 lists of the rules: [6, 137]
-    12 lists of the CRDs: [6, 181]
+    Install 10 CRDs: [67, 150]
+    Apply them unchanged: [40, 165]
+    First OpenAPI v3, 2 documents: [6, 10]
+    First OpenAPI v2 as protobuf: [9, 103]
+    Create 200 PrometheusRules: [24, 67]
+    Dry-run apply of those rules: [12, 70]
+    Create 200 Prometheuses: [12, 31]
+    600 patches of their status: [10, 52]
+    Create 150 Deployments: [31, 76]
+    300 applies of unchanged Deployments: [19, 88]
+    20 lists of the rules: [7, 147]
+    12 lists of the CRDs: [6, 193]
 pods:
   title: 15,000 pods on 500 nodes (lower is better)
   command: pods ARGS=--rounds=1
-  commit: 982a92867
+  commit: edd629c8e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
   conditions: one round on an idle host
   rows:
-    Control-plane memory before, MB: [158, 467]
-    Control-plane memory after, MB: [439, 1991]
-    List all pods as JSON, s: [0.16, 2.1]
-    List one node's pods, ms: [1.1, 7]
-    Restart until all are listed, s: [1.3, 5.4]
+    Control-plane memory before, MB: [156, 468]
+    Control-plane memory after, MB: [438, 2031]
+    List all pods as JSON, s: [0.16, 1.3]
+    List one node's pods, ms: [1.5, 5.4]
+    Restart until all are listed, s: [1.3, 4.8]
 sched:
   title: Pods bound per second (higher is better)
   command: sched ARGS="--rounds=1 --pods=1000 --nodes=500"
-  commit: 982a92867
+  commit: edd629c8e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
   conditions: one round on an idle host
   rows:
-    1000 pods, 500 nodes: [656, 225]
-    With zone spread: [554, 132]
-    With spread and anti-affinity: [529, 163]
+    1000 pods, 500 nodes: [666, 225]
+    With zone spread: [610, 201]
+    With spread and anti-affinity: [536, 233]
 controllers:
   title: Deployment of 500 pods, seconds (lower is better)
   command: controllers ARGS="--rounds=1 --pods=500"
-  commit: 982a92867
+  commit: edd629c8e
   peer: Kubernetes 1.34.3 and etcd 3.5.16
   conditions: one round on an idle host
   rows:
-    Create: [3.3, 5.2]
-    Rolling update: [6.1, 10.6]
-    Delete: [2.6, 5.5]
+    Create: [2.3, 4.7]
+    Rolling update: [5.0, 9.1]
+    Delete: [3.0, 5.0]
 store:
   title: Datastore operations per second (higher is better)
   command: store ARGS=--seconds=0.5

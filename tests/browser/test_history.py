@@ -97,7 +97,8 @@ def test_a_tenant_sees_last_night(page: Page, shop: Shop, width: int) -> None:
     page.get_by_role("heading", name="shop-web").wait_for()
     page.get_by_text("peak 900 MiB").wait_for()
     area = page.get_by_role("img", name="Memory over time").locator(".u-over")
-    # The sections above the chart load later and move it. Unlike `mouse.down`, this checks what the press hits.
+    # The diagnosis loads later and moves the chart, also between the pointer's move and its press.
+    expect(page.get_by_role("group", name="Diagnosis")).not_to_contain_text("Loading")
     area.drag_to(area, source_position={"x": 10, "y": 20}, target_position={"x": 60, "y": 20})
     page.get_by_role("button", name="zoom out").wait_for()
     page.goto("/ui/#!/history?namespace=bank")  # its earlier address

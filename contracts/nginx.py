@@ -9,6 +9,7 @@ import re
 import string
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from ipaddress import ip_network
 from urllib.parse import quote, urlsplit
 
@@ -309,15 +310,21 @@ class NginxAnnotations:
         return replace(self._base_rule, path=path, kind=kind, filters=rule_filters, shares=shares)
 
     def _with_rewrite(self, filters: RouteFilters) -> RouteFilters:
-        """Adds `rewrite-target` to the filters. As in nginx, a URL makes it a redirect."""
+        """Adds `rewrite-target` to the filters."""
+        if isinstance(self._rewrite_filter, Redirect):
+            return replace(filters, redirect=filters.redirect or self._rewrite_filter)
+        return replace(filters, path=self._rewrite_filter)
+
+    @cached_property
+    def _rewrite_filter(self) -> PathRewrite | Redirect:
+        """The parsed `rewrite-target`, which all paths share. As in nginx, a URL makes it a redirect."""
         target = re.fullmatch(_REWRITE_TARGET, self._rewrite, re.ASCII)
         assert target is not None
         rewrite = PathRewrite("regex", re.sub(r"\$(\d)", r"\\\1", target["path"]) or "/")
         if not target["origin"]:
-            return replace(filters, path=rewrite)
+            return rewrite
         url = urlsplit(target["origin"])
-        redirect = Redirect(302, url.scheme, url.hostname or "", url.port or 0, rewrite)
-        return replace(filters, redirect=filters.redirect or redirect)
+        return Redirect(302, url.scheme, url.hostname or "", url.port or 0, rewrite)
 
     def _read(self, name: str, pattern: str, default: str = "", fail_closed: bool = False) -> str:
         """Returns an annotation's value if it matches `pattern`, else `default`.

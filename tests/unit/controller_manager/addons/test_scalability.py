@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from contracts.nginx import PREFIX
-from contracts.routes import SERVICE
+from contracts.nginx import PREFIX, NginxAnnotations
+from contracts.routes import MISSING_BACKEND, SERVICE
 from controller_manager.addons.gateway import addresses
 from controller_manager.addons.gateway.kinds import GROUP
 from controller_manager.addons.ingress.views import INGRESSES
@@ -90,6 +90,15 @@ CASES = (
 @pytest.mark.parametrize("case", CASES)
 def test_cost_scales_linearly(case: Callable[[int], Work]) -> None:
     assert lines_run(case(200)) < 4.5 * lines_run(case(50))
+
+
+@pytest.mark.parametrize("origin", ["", "https://b.example"])
+def test_paths_share_one_copy_of_the_rewrite_target(origin):
+    options = NginxAnnotations("a/web", {f"{PREFIX}rewrite-target": f"{origin}/new/$1"}, True, lambda _: {}, set())
+    filters = [options.build_rule(path, "start", MISSING_BACKEND, has_tls=False).filters for path in ("/a", "/b")]
+    first, second = (item.redirect.path if origin else item.path for item in filters)
+    assert first.value == "/new/\\1"
+    assert first is second
 
 
 def test_most_node_removals_do_not_rewrite_ingresses() -> None:

@@ -103,7 +103,7 @@ def _remove_abandoned(path: Path) -> None:
                     path.with_name(match[0]).unlink()
 
 
-def write_file(path: Path, content: bytes, mode: int) -> bool:
+def write_file(path: Path, content: bytes, mode: int, *, durable: bool = True) -> bool:
     """Writes a file with `atomic_write`, creating its directory if necessary.
 
     Returns False if it has this content already. It is then left alone, so that components can start on a full disk.
@@ -112,7 +112,7 @@ def write_file(path: Path, content: bytes, mode: int) -> bool:
         path.chmod(mode)
         return False
     make_directories(path.parent)
-    with atomic_write(path, mode) as file:
+    with atomic_write(path, mode, durable=durable) as file:
         file.write(content)
     return True
 

@@ -17,11 +17,11 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
 
 from component_base import subprocesses
-from component_base.durability import write_file, write_private
+from component_base.durability import write_file
 from component_base.listening.listener import listen
 from component_base.processes import start_ticks, wait_for_pid
 from kube_proxy.entry import ADMIN_SOCKET, HTTP_PROXY_PID, http_proxy_pid
-from kube_proxy.ingress.haproxy import CHROOT_DIR, CONFIG_FILE
+from kube_proxy.ingress.haproxy import CHROOT_DIR, CONFIG_FILE, DEFAULT_CERT_FILE
 
 WORKER_USERS = ("haproxy", "nobody")
 LOG_FILE = "haproxy.log"
@@ -73,7 +73,8 @@ class HaproxyProcess:
         (self.directory / CHROOT_DIR).mkdir(mode=0o711, parents=True, exist_ok=True)
         (self.directory / CHROOT_DIR).chmod(0o711)  # the workers find their own sockets there
         for name, text in files.items():
-            write_private(self.directory / name, text.encode())
+            # The others may be thousands, and are written again before HAProxy starts after a power loss.
+            write_file(self.directory / name, text.encode(), 0o600, durable=name == DEFAULT_CERT_FILE)
 
     def remove_unused_files(self, keep: Set[str]) -> None:
         """Deletes the files in HAProxy's directory that are not in `keep`, except its log and PID file.

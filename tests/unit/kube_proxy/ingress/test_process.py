@@ -15,6 +15,7 @@ import pytest
 from component_base.clock import SystemClock
 from component_base.processes import start_ticks
 from kube_proxy.entry import HTTP_PROXY_PID
+from kube_proxy.ingress.haproxy import CONFIG_FILE
 from kube_proxy.ingress.process import HaproxyProcess
 from skiff.health.components import check_haproxy
 from skiff.lifecycle import teardown
@@ -34,8 +35,32 @@ async def test_worker_exits_when_haproxy_master_is_killed(harness: ProxyHarness)
     await until(lambda: not start_ticks(worker))
 
 
+async def test_it_serves_after_a_power_loss_has_emptied_the_unsynced_files(harness, monkeypatch):
+    synced = set()
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
+    harness.serve("web", "web")
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    await harness.process.stop()
+    lost = [path for path in harness.directory.iterdir() if path.is_file() and path.stat().st_ino not in synced]
+    assert harness.directory / CONFIG_FILE in lost
+    for path in lost:
+        path.write_bytes(b"")
+
+    rebooted = ProxyHarness(harness.directory)
+    rebooted.endpoint("web", harness.servers["web"].port)
+    rebooted.publish(WEB)
+    try:
+        await rebooted.proxy.sync()
+        assert await rebooted.who("h") == "web"
+        assert await rebooted.stream("h", "GET", 0) == 200
+    finally:
+        await rebooted.client.aclose()
+        await rebooted.process.stop()
+
+
 async def test_process_is_killed_if_pid_cannot_be_saved(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kube_proxy.ingress.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    monkeypatch.setattr(HaproxyProcess, "_write_pid_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
     harness.publish(WEB)
     with pytest.raises(OSError, match="full"):
         await harness.proxy.sync()

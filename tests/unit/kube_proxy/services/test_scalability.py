@@ -7,7 +7,16 @@ from typing import Any
 import msgspec
 import pytest
 
-from contracts.routes import ProxyListener, RoutesDocument, SiteCertificate, VirtualHost
+from contracts.nginx_locations import location_lists
+from contracts.routes import (
+    NginxPath,
+    Protection,
+    ProxyListener,
+    RouteRule,
+    RoutesDocument,
+    SiteCertificate,
+    VirtualHost,
+)
 from kube_proxy.ingress.haproxy import assign_slots
 from kube_proxy.ingress.process import HaproxyProcess
 from kube_proxy.ingress.routing_tables import build_routing_tables
@@ -70,6 +79,15 @@ def ingresses_with_certificates(count: int) -> Work:
     return tables_of([ProxyListener(443, certificates=Appended([SiteCertificate(pem)])) for pem in ips(count)])
 
 
+def protected_paths_of_one_host(count: int) -> Work:
+    sources = (
+        NginxPath("x", "h", Counted(f"/{number:03}"), ("Prefix", "Exact")[number % 2], False, Protection.ACCESS_CONTROL)
+        for number in range(count)
+    )
+    rules = [RouteRule(source.path, nginx=source) for source in sources]
+    return lambda: location_lists("h", {"h": rules})
+
+
 CASES = (
     a_load_balancer_on_all_nodes,
     endpoints_behind_an_ingress,
@@ -77,12 +95,21 @@ CASES = (
     gateways_with_ports_of_their_own,
     listeners_of_one_port,
     ingresses_with_certificates,
+    protected_paths_of_one_host,
 )
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_cost_scales_linearly(case: Callable[[int], Work]) -> None:
     assert lines_run(case(200)) < 4.5 * lines_run(case(50))
+
+
+def test_writing_a_file_does_not_visit_the_others(tmp_path: Path) -> None:
+    def cost(count: int) -> int:
+        files = {f"{number}.map": "a b" for number in range(count)}
+        return lines_run(lambda: HaproxyProcess(tmp_path / str(count)).write_files(files))
+
+    assert cost(400) < 4.5 * cost(100)
 
 
 def test_a_file_is_not_compared_with_all_that_stay(tmp_path: Path) -> None:

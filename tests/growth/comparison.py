@@ -10,6 +10,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from controller_manager.addons.ingress import documents
 from kube_proxy.network_policy import policy_chains
 from kube_proxy.rules import service_map
 from kubelet.containers import size_limits
@@ -32,6 +33,7 @@ LOWERED_LIMITS = (
     (size_limits, "MAX_POD_BYTES", 300_000),
     (service_map, "MAX_ADDRESS_PORT_PAIRS", 1_000),
     (policy_chains, "MAX_ADDRESSES", 1_000),
+    (documents, "MAX_BYTES", 400_000),
 )
 
 

@@ -176,18 +176,25 @@ def is_on_share(path: str) -> bool:
 
 
 def leads_to_share(path: str) -> bool:
-    """Like `is_on_share`, without touching the share, which may hang. An automount that is not mounted counts."""
+    """Like `is_on_share`, without touching the share, which may hang.
+
+    An automount that is not mounted counts. So does a disk inside a share, since its links cannot be read.
+    """
     table, resolved, names, links = mount_table.read(), "/", path.split("/"), 0
     while names and links <= _MAX_SYMLINKS:
         current = os.path.normpath(os.path.join(resolved, names.pop(0)))
-        if mount_table.filesystem_type(os.path.join(current, *filter(None, names)), table) in (*_SHARES, "autofs"):
-            return True
-        if not os.path.islink(current):
+        if _may_hang(current, table) or not os.path.islink(current):
             resolved = current
             continue
         names = os.path.join(resolved, os.readlink(current)).split("/") + names
         resolved, links = "/", links + 1
-    return False
+    return _may_hang(resolved, table)
+
+
+def _may_hang(path: str, table: str) -> bool:
+    """Returns whether looking up a path without links would pass through a share, or start an automount."""
+    own, *above = (mount_table.filesystem_type(str(each), table) for each in (path, *Path(path).parents))
+    return own == "autofs" or any(kind in _SHARES for kind in (own, *above))
 
 
 def submounts(directory: Path, excluded: Sequence[str]) -> list[str]:

@@ -8,7 +8,7 @@ The rules of `why` stop after 15 seconds of CPU time:
 - apimachinery/selectors.py:from_labels  # how often they call it depends on the pods' states
 It is linear, but runs again for each of the StatefulSet's PVCs, whose number a ResourceQuota limits:
 - controller_manager/statefulset/identity.py:new_stateful_pod
-It sorts a host's paths. They multiply when an alias, which equals the long host, begins to count without that host:
+It sorts a host's paths, again for each of at most 20 aliases, and a document's size limits the paths:
 - contracts/nginx_locations.py:_locations
 It sorts rules only if they fit into a document, whose size has a limit:
 - controller_manager/addons/ingress/documents.py:new_document

@@ -182,7 +182,10 @@ def leads_to_share(path: str) -> bool:
     """
     table, resolved, names, links = mount_table.read(), "/", path.split("/"), 0
     while names and links <= _MAX_SYMLINKS:
-        current = os.path.normpath(os.path.join(resolved, names.pop(0)))
+        name = names.pop(0)
+        current = os.path.normpath(os.path.join(resolved, name))
+        if name == ".." and _may_hang(current, table):  # `resolved` may be a link, with another parent
+            return True
         if _may_hang(current, table) or not os.path.islink(current):
             resolved = current
             continue

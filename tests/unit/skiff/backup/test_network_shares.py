@@ -19,6 +19,7 @@ from skiff.backup import host_paths
         ("srv/slashes", True),
         ("srv/sibling", True),
         ("nas/disk/photos", None),  # it depends on the kind
+        ("srv/up", True),  # nas/current may be a link to a deeper directory
         ("srv/detour", False),
         ("nas2", False),
         ("srv", False),
@@ -32,6 +33,7 @@ def test_a_share_is_found_without_touching_it(tmp_path, monkeypatch, kind, path,
     (root / "srv").mkdir()
     links = {"absolute": root / "nas/photos", "relative": "../nas", "chained": "relative", "loop": "loop"}
     links |= {"slashes": f"/{root}/nas/photos", "sibling": "absolute/../music", "detour": "../nas/../nas2"}
+    links |= {"up": "../nas/current/../../data"}
     for name, target in links.items():
         (root / "srv" / name).symlink_to(target)
     seen, lstat = [], os.lstat

@@ -99,7 +99,11 @@ def status(state_dir: Path) -> None:
         now = cluster.clock.now()
         for volume in await cluster.volumes():
             record, state = volume.record, volume.body["status"].get("phase", "Pending")
-            state = "Transferring" if record.transfer else state if is_ready(nodes.get(volume.node)) else "Stranded"
+            # A replication keeps its lock for a while after its node has died, and rescues nothing.
+            if not (record.stopped or is_ready(nodes.get(volume.node))):
+                state = "Stranded"
+            elif record.transfer:
+                state = "Transferring"
             is_usable = state == "Bound" and not record.hold
             if is_usable and volume_records.lacks_current_copy(volume.body, record, nodes[volume.node], now):
                 state = "Missing"

@@ -104,3 +104,8 @@ def test_a_truncated_list_proves_nothing(store: LocalPathVolumeStore, monkeypatc
 def test_only_the_volumes_own_running_node_can_report_it(store: LocalPathVolumeStore) -> None:
     assert state({"a": node_with(store, "Unknown")}) == "Stranded"
     assert state({"a": node(), "b": node_with(store)}) == "Bound"
+
+
+@pytest.mark.parametrize(("stopped", "expected"), [(False, "Stranded"), (True, "Transferring")])
+def test_a_replication_does_not_hide_the_loss_of_its_node(store, stopped, expected):
+    assert state({"a": node_with(store, "Unknown")}, transfer="replicate/uid/1", stopped=stopped) == expected
